@@ -15,7 +15,7 @@ const OPENING_BALANCE: i64 = 100;
 #[tokio::main]
 async fn main() -> Result<()> {
     let url = std::env::args().nth(1).unwrap_or_else(|| "mem:".to_owned());
-    let bank = leasehold::open(&url).await?.layer(Atomic::new());
+    let bank = leasehold::create(&url).await?.layer(Atomic::new());
     for amount in 1..=5 {
         let (.., sum) = tokio::try_join!(
             transfer(&bank, "ada", "grace", amount),

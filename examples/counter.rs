@@ -11,7 +11,7 @@ use leasehold::{Change, Result};
 #[tokio::main]
 async fn main() -> Result<()> {
     let path = std::env::args().nth(1).unwrap_or_else(|| "counters".to_owned());
-    let store = leasehold::open(&path).await?;
+    let store = leasehold::create(&path).await?;
     for _ in 0..100 {
         store.increment("visits", 1).await?;
     }

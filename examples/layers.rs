@@ -16,7 +16,7 @@ use leasehold::{
 async fn main() -> Result<()> {
     let url = std::env::args().nth(1).unwrap_or_else(|| "mem:".into());
     let (cache, metrics) = (Cache::revalidate(64 << 20), Metrics::new());
-    let store = leasehold::open(&url)
+    let store = leasehold::create(&url)
         .await?
         .layer(metrics.clone()) // the lowest layer, so it counts what reaches the store
         .layer(Timeout::after(Duration::from_secs(5)))

@@ -22,7 +22,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     fs::write(&file, r#"store = { hot = "fast", cold = "archive", min-idle = "0s", min-bytes = "1KiB" }"#)?;
     let stack = Stack::load(file)?;
 
-    let store = stack.open().await?.store;
+    let store = stack.create().await?.store;
     store.put("reports/2026", "42 orders\n".repeat(1000)).await?;
 
     // Each instance of the service can have this task. A lease lets one at a time do the work.

@@ -11,7 +11,7 @@ use leasehold::{Result, layers::Migration};
 #[tokio::main]
 async fn main() -> Result<()> {
     let url = |position| std::env::args().nth(position).unwrap_or_else(|| "mem:".into());
-    let (old, new) = (leasehold::open(&url(1)).await?, leasehold::open(&url(2)).await?);
+    let (old, new) = (leasehold::create(&url(1)).await?, leasehold::open(&url(2)).await?);
     old.put("reports/1", "42 orders").await?;
 
     // Only this program uses the stores, so the migration can end at once.

@@ -12,7 +12,7 @@ use leasehold::{
 #[tokio::main]
 async fn main() -> Result<()> {
     let url = |position| std::env::args().nth(position).unwrap_or_else(|| "mem:".into());
-    let (home, copy) = (leasehold::open(&url(1)).await?, leasehold::open(&url(2)).await?);
+    let (home, copy) = (leasehold::create(&url(1)).await?, leasehold::open(&url(2)).await?);
     // Simulates an outage below.
     let network = FaultInjection::new();
     let mirror = Mirror::new(home.layer(network.clone())).copy(copy).failover_reads().open().await?;

@@ -13,7 +13,7 @@ async fn main() -> Result<()> {
     let url = |position| std::env::args().nth(position).unwrap_or_else(|| "mem:".into());
     let mut stores = Vec::new();
     for position in 1..=3 {
-        stores.push(leasehold::open(&url(position)).await?);
+        stores.push(leasehold::create(&url(position)).await?);
     }
     // With a short lease of the table, the move below is short, too.
     let partitioned = Partitioned::new(stores[0].clone()).store(stores[1].clone());

@@ -9,7 +9,7 @@ use leasehold::{Result, layers::Route};
 #[tokio::main]
 async fn main() -> Result<()> {
     let url = |position| std::env::args().nth(position).unwrap_or_else(|| "mem:".into());
-    let (fast, large) = (leasehold::open(&url(1)).await?, leasehold::open(&url(2)).await?);
+    let (fast, large) = (leasehold::create(&url(1)).await?, leasehold::open(&url(2)).await?);
     let store = Route::new(large.clone()).keys("wal/**", fast.clone())?.open().await?;
 
     store.put("wal/1", "begin").await?;

@@ -12,7 +12,7 @@
 //! };
 //!
 //! # #[tokio::main] async fn main() -> Result<()> {
-//! let store = leasehold::open_existing("mem:").await?; // or "/srv/shared", or "s3://bucket"
+//! let store = leasehold::open("mem:").await?; // or "/srv/shared", or "s3://bucket"
 //!
 //! // Compare-and-swap: each write succeeds only if no other writer was faster.
 //! let version = store.put("config", "workers = 4").if_absent().await?;
@@ -33,7 +33,7 @@
 //! | to | use |
 //! |---|---|
 //! | open a store | [`open`] with a URL or a path, or an adapter such as [`fs::Fs`] |
-//! | create a store, or open only an existing one | [`create`], [`open_existing`] |
+//! | create a store | [`create`] |
 //! | read, write, list, count | [`Store`] |
 //! | change several keys together | [`Store::transaction`] |
 //! | run something on one machine at a time | [`coordination::Leases`], [`coordination::Locks`] |

@@ -32,7 +32,7 @@ pub(crate) async fn open_existing(url: &str) -> Result<Store, CliError> {
     Ok(open::open_existing(context(), url).await?)
 }
 
-/// Opens a store for a command that writes a value. Creates a missing directory and says so.
+/// Opens the store that a test or the demo fills. Creates a missing one, and says so.
 pub(crate) async fn open_or_create(url: &str) -> Result<Store, CliError> {
     Ok(open::open_or_create(context(), &Stack::from_url(url)?).await?)
 }
@@ -40,7 +40,7 @@ pub(crate) async fn open_or_create(url: &str) -> Result<Store, CliError> {
 /// Opens an existing store for a server. Its clients receive stubs and tombstones as they are
 /// stored, because they can be the processes that combine it with other stores.
 pub(crate) async fn open_to_serve(url: &str) -> Result<Store, CliError> {
-    Ok(open::open_as_member(context(), &Stack::from_url(url)?).await?)
+    Ok(context().register(leasehold_stack::open_to_serve(&Stack::from_url(url)?).await?).store)
 }
 
 /// Opens an existing store that other processes can open too.

@@ -47,7 +47,7 @@ impl Cleanup {
         *self.remaining.lock() = self.journal.written_keys();
         if let Err(error) = self.delete_remaining(store).await {
             // The report must also name the keys that late writes have created again.
-            let listed = store.list("").await.unwrap_or_default();
+            let listed = store.list("").all().await.unwrap_or_default();
             self.remaining.lock().extend(listed.into_iter().map(|entry| entry.key));
             return Err(error);
         }
@@ -96,7 +96,7 @@ impl Cleanup {
 
     /// Returns `true` if the store lists any key.
     async fn list_remaining(&self, store: &Store) -> Result<bool> {
-        let keys: BTreeSet<Key> = store.list("").await?.into_iter().map(|entry| entry.key).collect();
+        let keys: BTreeSet<Key> = store.list("").all().await?.into_iter().map(|entry| entry.key).collect();
         let has_keys = !keys.is_empty();
         *self.remaining.lock() = keys;
         Ok(has_keys)

@@ -48,6 +48,7 @@ mod fenced;
 mod history;
 mod latch;
 mod lease;
+mod live_holder;
 pub mod locks;
 pub mod membership;
 mod name;

@@ -4,6 +4,7 @@
 
 use crate::{election, lease, locks::session, membership, preflight};
 pub use crate::{
+    live_holder::live_holder,
     membership::record::heartbeat_key,
     periodic_run::{PeriodicRun, RunStart},
     sequences::floor::STORE_FLOOR,

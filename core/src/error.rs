@@ -221,6 +221,13 @@ impl Error {
         self
     }
 
+    /// Replaces the advice that follows the [`fact`](Self::fact) of the message.
+    #[must_use]
+    pub fn with_next_step(mut self, step: &str) -> Self {
+        self.0.message = format!("{}; {step}", self.fact());
+        self
+    }
+
     /// Attaches the reason of a refusal.
     #[doc(hidden)]
     #[must_use]

@@ -6,6 +6,7 @@
 //! - [`Identity`] identifies a store, and shows whether it is a clone. A URL can do neither.
 //! - [`Membership`] is the role of a store in a combined store.
 //! - [`Encoding`] names the layers that change its values, and their keys.
+//! - [`LayerRecord`] names those through which its values were written.
 //! - [`check_outlasts`] keeps values out of stores that end with their process.
 //! - [`Gate`], the deletion guard, deletes and overwrites in one store because of another one.
 //! - [`InternalFolder`] defines the keys in which Leasehold stores its own state.
@@ -21,6 +22,7 @@ mod grace;
 mod identity;
 mod internal_folder;
 mod job_keys;
+mod layer_record;
 mod lifetime;
 mod membership;
 mod origin;
@@ -37,6 +39,7 @@ pub use grace::{Deferred, Kept, KeptValues};
 pub use identity::Identity;
 pub use internal_folder::InternalFolder;
 pub use job_keys::is_job_key;
+pub use layer_record::{LayerRecord, RecordedFrames, is_out_of_reach};
 pub use leasehold_formats::snapshots::{
     CATALOG as SNAPSHOT_CATALOG, HISTORY as SNAPSHOT_HISTORY, UNFINISHED_RESTORE,
 };

@@ -236,9 +236,8 @@ impl Store {
     /// `.await` returns all entries at once, and [`stream`](List::stream) returns them one by one.
     /// See [`List`] for options and errors.
     ///
-    /// **The list includes the records of Leasehold**, such as `_locks/`. If you delete these, two
-    /// processes can hold one lock. Use [`without_internal`](List::without_internal) or
-    /// [`delete_prefix`](Store::delete_prefix).
+    /// The list leaves out the records of Leasehold, such as `_locks/` in any namespace, unless
+    /// `prefix` names their folder, or you call [`all`](List::all).
     pub fn list(&self, prefix: impl AsRef<str>) -> List<'_> {
         List::new(&self.adapter, Prefix::new(prefix.as_ref()))
     }

@@ -24,7 +24,7 @@ impl Sample {
         let read = async {
             let store = Store::new(Fs::open(directory.path().join(name)).create(false).durable(false).await?);
             let mut values = BTreeMap::new();
-            for entry in store.list("").await?.into_iter().filter(|entry| is_kept(&entry.key)) {
+            for entry in store.list("").all().await?.into_iter().filter(|entry| is_kept(&entry.key)) {
                 let value = store.get(&entry.key).await?.expect("a listed key exists");
                 values.insert(entry.key, value.bytes().await?);
             }

@@ -69,7 +69,7 @@ use entries::{CacheCounters, CacheEntries};
 ///
 /// Outermost: outside of [`Retry`](crate::Retry), and outside of layers that decode values, so that
 /// a hit does not repeat their work. There is one exception: with a [disk](Cache::on_disk), put
-/// `Encrypt` outside of the cache. Otherwise the disk contains decrypted values. A request that
+/// `Encrypt` outside of the cache. Otherwise the cache leaves the disk empty. A request that
 /// never returns blocks later reads of its key, so place a [`Timeout`](crate::Timeout) below.
 ///
 /// # Examples
@@ -227,8 +227,8 @@ impl Cache {
     /// directory. If the store is not [durable](leasehold_core::Capability::Durable), its versions
     /// can repeat after a restart, so each process only uses its own parts.
     ///
-    /// The disk contains the values as this layer sees them. If a layer below decrypts them, add an
-    /// `Encrypt` layer to the disk, or add this layer below that one.
+    /// If a layer below decrypts the values, the disk stays empty unless it has an `Encrypt` layer
+    /// of its own.
     ///
     /// A body that is longer than one part can fail with
     /// [`Unavailable`](leasehold_core::ErrorKind::Unavailable) if the value is overwritten while

@@ -10,7 +10,7 @@ use std::{fmt, sync::Arc};
 
 use leasehold_core::{
     Attributes, Environment, Error, ErrorKind, Key, Layer, Result, StorageAdapter,
-    safety::{FOLDER, Frame},
+    safety::{Announcement, FOLDER, Frame},
 };
 
 pub use key_ring::KeyRing;
@@ -74,6 +74,8 @@ use chunks::EncryptChunks;
 ///   bytes.
 /// - A put or a get is one request. A `head` reads the last 8 KiB of the value. A range read does
 ///   the same and then reads only the chunks that contain the range.
+/// - The first put is preceded by a read, with which a store of `leasehold::open` learns the key.
+///   Such a store answers it without a request, and refuses another key under a recorded id.
 /// - A put asks the operating system for random bytes once.
 /// - CPU time is that of the cipher plus one copy in each direction. Memory is used as in
 ///   [`Compress`](crate::Compress).
@@ -183,6 +185,12 @@ impl FrameCodec for Encrypt {
 
     fn frame(&self) -> Frame {
         Frame::Encrypt(self.keys.first_id())
+    }
+
+    fn announcement(&self) -> Option<Key> {
+        let id = self.keys.first_id();
+        let check = &self.keys.fingerprint(id.as_str())?;
+        Key::new(Announcement::Encrypt { prefix: "", id: id.as_str(), check }.key()).ok()
     }
 
     fn chunk_log2(&self) -> u8 {

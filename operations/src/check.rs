@@ -10,7 +10,7 @@ pub(crate) mod values;
 use std::time::Duration;
 
 use leasehold_core::{BoxFuture, Entry, Result};
-use leasehold_stack::{OpenStack, Stack, check_age};
+use leasehold_stack::{OpenStack, Stack, check_age, exposes, exposing_members};
 
 use self::backup::Backup;
 use crate::{
@@ -22,7 +22,7 @@ use crate::{
     logs::found::FoundLogs,
     stores::{
         roles::refuse_member,
-        shape::{BEHIND_SERVER, has_server},
+        shape::{BEHIND_SERVER, has_server, inner_first},
         traces::has_unfinished_restore,
     },
     text::count,
@@ -68,6 +68,11 @@ impl Audit {
         };
         if has_unfinished_restore(&self.stack).await {
             stores.problem("A restore into the store has not ended".to_owned(), "run its command again");
+        }
+        for stack in inner_first(&self.stack) {
+            for index in exposing_members(stack) {
+                stores.plain_text(stack.members()[index].1);
+            }
         }
         let result = composites::divided(&mut stores, &self.stack).await;
         report.add(stores, result);
@@ -123,6 +128,11 @@ impl Audit {
         }
         let Some(backup) = backup else { return report.skip("the backup; add --repository") };
         let mut part = CheckedPart::new("snapshots");
+        if let Some(repository) = repository.filter(|repository| exposes(&self.stack, repository))
+            && backup.as_ref().is_ok_and(Backup::has_plain_text)
+        {
+            part.plain_text(repository);
+        }
         let result = async { backup?.check(cx, &mut part, self.max_age, self.read, older).await }.await;
         report.add(part, result);
         if let Some(repository) = repository.filter(|stack| !stack.members().is_empty()) {

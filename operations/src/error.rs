@@ -2,7 +2,7 @@
 
 use std::error::Error as _;
 
-use leasehold_core::{Error, ErrorKind};
+use leasehold_core::{Error, ErrorKind, safety::Refusal};
 
 /// Returns an error for work that is not complete.
 pub(crate) fn failed(message: impl Into<String>) -> Error {
@@ -24,7 +24,7 @@ pub(crate) fn is_failure(error: &Error) -> bool {
 /// Returns the message of `error` for an operator, with the causes that it does not contain.
 pub fn explain(error: &Error) -> String {
     let mut message = error.to_string();
-    if error.kind() == ErrorKind::StoreNotFound {
+    if error.kind() == ErrorKind::StoreNotFound && Refusal::of(error) != Some(Refusal::NotCreated) {
         // The message ends with the advice to create the store. A stack opens without a missing
         // store, but refuses an empty one in its place.
         message.push_str(" with: leasehold init URL (unless it was part of a combined store)");

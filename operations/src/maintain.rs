@@ -20,7 +20,7 @@ use crate::{
     mirror::sync::sync,
     partitions::run_moves,
     stores::{
-        roles::{check_has_all_replicas, refuse_member, refuse_uncombined},
+        roles::{check_has_all_replicas, refuse_member, refuse_read_only, refuse_uncombined},
         shape::{BEHIND_SERVER, divides_keys, has_peers, has_server},
     },
     tier::run_tier,
@@ -43,11 +43,8 @@ impl Maintenance {
     /// Opens and checks `stack`. `grace` is the time for which replicas keep their trash.
     pub fn plan(cx: &Context, stack: Stack, grace: Option<Duration>) -> BoxFuture<'_, Result<Self>> {
         Box::pin(async move {
-            // Syncs and tier runs work below that layer, so it would not stop them.
-            if stack.is_read_only() && !stack.members().is_empty() && !cx.is_dry_run() {
-                return Err(Error::invalid_input(
-                    "the stack file has the layer read-only, so nothing was changed; use that of the writers, or --dry-run",
-                ));
+            if !stack.members().is_empty() {
+                refuse_read_only(cx, &stack)?;
             }
             // The timer may be a leftover of a cancelled migration, or of a detached store.
             refuse_uncombined(&stack).await?;

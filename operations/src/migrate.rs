@@ -6,9 +6,10 @@ mod report;
 
 use futures_util::StreamExt;
 use leasehold_composites::{MigratingStore, Migration, MigrationPlan, Verification};
+use leasehold_coordination::records::live_holder;
 use leasehold_core::{Error, ErrorKind, Key, Result, Store, async_trait};
 use leasehold_log::backup::BLOCKS;
-use leasehold_stack::{Job, Stack, check_job, open_stand_in};
+use leasehold_stack::{Job, Stack, check_job, exposes, open_stand_in, refuse_plain_text};
 
 use self::former_role::FormerRole;
 use crate::{
@@ -75,6 +76,9 @@ impl Operation for Migrate {
         let former_role = FormerRole::find(&old_stack, &old).await?;
         let source = former_role.as_ref().map_or(&old, |role| &role.store_without);
         let planned = self.migration(source, target.clone()).plan().await?;
+        if !planned.has_started && exposes(&old_stack, &new_stack) {
+            return Err(refuse_plain_text(&new_stack));
+        }
         if planned.has_ended && !self.verify && !self.offline {
             refuse_released(&old).await?;
         }
@@ -90,6 +94,9 @@ impl Operation for Migrate {
                 "the migration has ended before, so nothing was copied or compared; --verify without --offline \
                  reports later changes of the old store",
             ));
+        }
+        if self.offline && !planned.has_ended {
+            refuse_live_holder(cx, old_stack).await?;
         }
         Ok(MigratePlan { request: self, old, new_stack, new: exists.then_some(target), former_role, planned })
     }
@@ -142,12 +149,6 @@ impl Migrate {
             return Err(Error::invalid_input(
                 "the old and the new store are the same; give two different ones",
             ));
-        }
-        if old_stack.encrypts() && !new_stack.encrypts() {
-            cx.warn(
-                "the old store is encrypted, and the new one receives the values as plain text; to keep \
-                 them encrypted, give the new store a stack file with the layer encrypt",
-            );
         }
         let old = open_existing(cx, &self.old).await?;
         check_job(old_stack, Job::Copy).await?;
@@ -218,6 +219,24 @@ impl Migrate {
         }
         Ok(())
     }
+}
+
+/// Refuses an old store that has a live holder, because the new store would get a second one.
+async fn refuse_live_holder(cx: &Context, old: Stack) -> Result<()> {
+    let (key, holder) = match live_holder(&old.without_writes().open_as_member().await?.store).await {
+        Ok(Some(found)) => found,
+        Err(error) if !matches!(error.kind(), ErrorKind::Unsupported(_)) => return Err(error),
+        _ => return Ok(()),
+    };
+    let message = format!(
+        "{holder} holds {key:?} in the old store, so --offline copies nothing; stop all programs of that store, \
+         and retry when their leases have ended"
+    );
+    if !cx.is_dry_run() {
+        return Err(Error::invalid_input(message));
+    }
+    cx.warn(&message);
+    Ok(())
 }
 
 /// Fails if the new store lacks something that the old one has.

@@ -11,6 +11,7 @@ use crate::{
     Context, Emit, Mode, Operation, Plan, Progress, Report, Severity, Summary,
     ids::SkipIds,
     recovery::adopt_recovered,
+    stores::roles::refuse_read_only,
     text::{count, keys, values},
 };
 
@@ -46,6 +47,7 @@ impl Operation for MovePartitions {
 
     async fn plan(self, cx: &Context) -> Result<PartitionsPlan> {
         let (stack, store, partitioned) = open_partitions(cx, &self.url).await?;
+        refuse_read_only(cx, &stack)?;
         // Until the first move, programs can still use the first store alone.
         if !stack.key_prefix().is_empty()
             && partitioned.partitions().await?.iter().all(|range| range.store == 0)

@@ -37,7 +37,7 @@ pub(crate) async fn refuse_empty(cx: &Context, stack: &Stack) -> Result<()> {
     for single in inner_first(stack).into_iter().filter(|stack| stack.members().is_empty()) {
         // The command reports a store that fails when it needs that store.
         let Ok(store) = open_as_member(cx, &single.below_all_layers()).await else { return Ok(()) };
-        if !matches!(store.list("").stream().try_next().await, Ok(None)) {
+        if !matches!(store.list("").all().stream().try_next().await, Ok(None)) {
             return Ok(());
         }
     }

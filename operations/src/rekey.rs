@@ -104,7 +104,7 @@ async fn refuse_empty(stack: &Stack, is_repository: bool) -> Result<()> {
     let store = stack.open_existing().await?.store;
     let is_repository = is_repository && owners_of_blocks(&store).await.is_empty();
     let (prefix, content) = if is_repository { (SNAPSHOT_CATALOG, "snapshots") } else { ("", "keys") };
-    match store.list(prefix).stream().try_any(|entry| ready(!is_trace_of_job(&entry.key))).await? {
+    match store.list(prefix).all().stream().try_any(|entry| ready(!is_trace_of_job(&entry.key))).await? {
         true => Ok(()),
         false => Err(Error::invalid_input(format!(
             "{store} has no {content}, so nothing was written; check its URL and its namespace"

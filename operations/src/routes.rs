@@ -3,16 +3,17 @@
 use leasehold_composites::{RouteChange, RoutePlan, RouteStats};
 use leasehold_core::{
     Result, Store, async_trait,
+    safety::Kind,
     safety::{Identity, MissingKey},
 };
-use leasehold_stack::{Job, Stack, check_job};
+use leasehold_stack::{Job, Stack, check_job, decrypts, exposes, refuse_plain_text};
 use serde_json::json;
 
 use crate::{
     Context, Emit, Mode, Operation, Plan, Progress, Report, Summary, explain,
     logs::recovered::adopt_all_blocks,
     mirror::sync::sync_mirrors,
-    stores::roles::refuse_released,
+    stores::roles::{refuse_read_only, refuse_released},
     text::{size, values},
 };
 
@@ -45,8 +46,9 @@ impl Operation for ChangeRoute {
 
     async fn plan(self, cx: &Context) -> Result<RouteChangePlan> {
         let (old, new) = (Stack::from_url(&self.old)?, Stack::from_url(&self.new)?);
-        if old.encrypts() && !new.encrypts() {
-            cx.warn("the old stack is encrypted, and the new one stores values as plain text");
+        refuse_read_only(cx, &old).and(refuse_read_only(cx, &new))?;
+        if let Some(store) = newly_exposing_store(&old, &new) {
+            return Err(refuse_plain_text(store));
         }
         check_job(&old, Job::Move).await?;
         let change = old.plan_route_change(&new, cx.is_dry_run()).await?;
@@ -55,6 +57,30 @@ impl Operation for ChangeRoute {
         }
         Ok(RouteChangePlan { new, change })
     }
+}
+
+/// Returns a store of `new` that has a bare URL, if encrypted values of `old` can move into it.
+fn newly_exposing_store<'s>(old: &'s Stack, new: &'s Stack) -> Option<&'s Stack> {
+    fn stores(stack: &Stack) -> Vec<(String, &Stack)> {
+        let is_route = stack.kind() == Some(Kind::Route) && !stack.has_own_encryption();
+        if is_route { stack.members() } else { vec![(String::new(), stack)] }
+    }
+    let (before, after) = (stores(old), stores(new));
+    // The last store gains or loses the keys of each other pattern that changes.
+    let changing = |own: &[(String, &'s Stack)], others: &[(String, &Stack)]| -> Vec<&'s Stack> {
+        let stays = |(patterns, store): &(String, &Stack)| {
+            let is_same = |it: &Stack| it.stores() == store.stores() && decrypts(it) == decrypts(store);
+            others.iter().any(|(other_patterns, other)| other_patterns == patterns && is_same(other))
+        };
+        let is_last = |index| index + 1 == own.len();
+        own.iter()
+            .enumerate()
+            .filter(|(index, it)| is_last(*index) || !stays(it))
+            .map(|(_, it)| it.1)
+            .collect()
+    };
+    let sources = changing(&before, &after);
+    changing(&after, &before).into_iter().find(|to| sources.iter().any(|from| exposes(from, to)))
 }
 
 #[async_trait(?Send)]

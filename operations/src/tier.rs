@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::{
     Context, Emit, Mode, Operation, Plan, Progress, Report, Severity, Summary,
+    stores::roles::refuse_read_only,
     text::{count, rfc3339, size, values},
 };
 
@@ -32,6 +33,7 @@ impl Operation for RunTiers {
     type Plan = TierRunPlan;
 
     async fn plan(self, cx: &Context) -> Result<TierRunPlan> {
+        refuse_read_only(cx, &Stack::from_url(&self.url)?)?;
         Ok(TierRunPlan { tiers: open_tiers(cx, &self.url).await?, sweep_unowned: self.sweep_unowned })
     }
 }
@@ -114,7 +116,7 @@ impl Report for TierStatus {
             .messages(Severity::Hint, ended)
             .problems(match usage.damaged {
                 0 => last_run.as_ref().map(problems).unwrap_or_default(),
-                _ => vec![format!("{stubs} attributes; run leasehold tier repair")],
+                _ => vec![format!("{stubs} attributes or content; run leasehold tier repair")],
             })
     }
 }

@@ -6,6 +6,7 @@ mod decode;
 mod direct;
 mod dry_run;
 mod error;
+mod frames;
 mod hidden_keys;
 mod job;
 mod key_source;
@@ -13,13 +14,17 @@ mod members;
 mod mirror;
 mod open;
 mod order;
+mod plain_text;
 mod rekey;
 mod route_change;
 mod settings;
 mod source;
 mod upgrade;
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use leasehold_composites::{MirrorStore, PartitionedStore, TieredStore};
 use leasehold_core::{Capabilities, Capability, Error, Result, Store, store_url::StoreUrl};
@@ -32,16 +37,18 @@ use self::{
     settings::LayerSettings,
     source::{Source, SourceSettings},
 };
-use crate::url::{IfMissing, Variables};
+use crate::url::{FrameGuard, IfMissing, Variables, advise_creation};
 
 pub use self::{
     direct::for_observers,
     dry_run::dry_run,
+    frames::record_layers,
     hidden_keys::{key_hidden_by_partitions, keys_hidden_by_routes},
     job::{Job, check_age, check_ages, check_job, has_clone},
     key_source::read_key_file,
-    members::members_in_use,
+    members::{members_in_use, open_to_serve},
     mirror::{CopiedStores, merge_regions, open_stand_in},
+    plain_text::{decrypts, exposes, exposing_members, refuse_plain_text},
     rekey::{OldKeyUse, RekeyReport, check_is_whole, rekey_among},
     route_change::check_has_all_keys,
 };
@@ -187,6 +194,8 @@ pub struct OpenStack {
     /// [`Tiered::hot_parts`](leasehold_composites::Tiered::hot_parts) and
     /// [`Mirror::home_parts`](leasehold_composites::Mirror::home_parts).
     pub parts: Vec<Store>,
+    /// The guards of this stack file, and of those in it that have layers to record.
+    guards: Vec<Arc<FrameGuard>>,
 }
 
 /// One level of an [`OpenStack`]: the store without layers, or a layer.
@@ -371,29 +380,29 @@ impl Stack {
         Self { file: None, source, layers, no_writes: None, variables: Variables::default() }
     }
 
-    /// Opens the store and adds the layers. Creates the store if it does not exist, as
-    /// [`open`](crate::open) does.
+    /// Opens the store and adds the layers. Like [`open`](crate::open), it never creates a store.
     ///
-    /// An underlying store is created only if it is new. One that is missing or down
-    /// is opened by the first call that needs it.
+    /// An underlying store that is missing or down is opened by the first call that needs it.
     ///
     /// # Errors
     /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput), with the line, if a layer
-    /// rejects a setting. No store is created then. Otherwise the errors of [`open`](crate::open).
+    /// rejects a setting. Otherwise the errors of [`open`](crate::open).
     pub async fn open(&self) -> Result<OpenStack> {
-        self.open_with(IfMissing::CreateDirectory).await
-    }
-
-    /// Works like [`open`](Stack::open), but fails if the store does not exist.
-    ///
-    /// # Errors
-    /// The errors of [`open`](Stack::open) and [`open_existing`](crate::open_existing).
-    pub async fn open_existing(&self) -> Result<OpenStack> {
         self.open_with(IfMissing::Fail).await
     }
 
-    /// Works like [`open`](Stack::open), and also creates a missing bucket, as
-    /// [`create`](crate::create) does.
+    /// Does the same as [`open`](Stack::open).
+    ///
+    /// # Errors
+    /// The errors of [`open`](Stack::open).
+    pub async fn open_existing(&self) -> Result<OpenStack> {
+        self.open().await
+    }
+
+    /// Works like [`open`](Stack::open), but [creates](crate::create) a missing store, and records
+    /// the layers in it.
+    ///
+    /// An underlying store is created only if it is new. If a layer rejects a setting, none is.
     ///
     /// # Errors
     /// The errors of [`open`](Stack::open) and [`create`](crate::create).
@@ -402,10 +411,19 @@ impl Stack {
     }
 
     pub(crate) async fn open_with(&self, if_missing: IfMissing) -> Result<OpenStack> {
-        let mut opened = self.build().await?.open_alone(if_missing).await?;
+        let opened = self.build().await?.open_alone(if_missing).await;
+        let mut opened = opened.map_err(|error| self.advise_creation(error))?;
+        if if_missing == IfMissing::Create && !self.is_read_only() {
+            Box::pin(record_layers(&opened, false)).await?;
+        }
         // A layer could otherwise acknowledge a write before the store refuses it.
         opened.store = self.restrict(opened.store);
         Ok(opened)
+    }
+
+    fn advise_creation(&self, error: Error) -> Error {
+        let name = self.file.as_ref().map_or_else(|| self.stores().join(" "), |it| it.display().to_string());
+        advise_creation(error, &name)
     }
 }
 

@@ -3,8 +3,10 @@
 mod atomic_guard;
 #[cfg(any(feature = "s3-base", feature = "r2-base", feature = "gcs-base", feature = "azure-base"))]
 mod bucket;
+mod checks;
 #[cfg(feature = "etcd")]
 mod etcd;
+mod frame_guard;
 pub(crate) mod mistaken_path;
 #[cfg(any(
     unix,
@@ -24,9 +26,10 @@ mod servers;
 
 use std::{collections::BTreeMap, fmt};
 
-use leasehold_core::{Error, Result, Store, store_url::StoreUrl};
+use leasehold_core::{Error, ErrorKind, Result, Store, safety::Refusal, store_url::StoreUrl};
 use leasehold_memory::Memory;
 
+pub(crate) use frame_guard::{FrameGuard, OwnLayers};
 pub(crate) use role::RoleChecks;
 
 /// Opens the store at a URL or a path.
@@ -48,14 +51,15 @@ pub(crate) use role::RoleChecks;
 /// A prefix can follow the name of a bucket or container, as in `s3://photos/2026`. The store then
 /// consists of the keys under this prefix.
 ///
-/// `open` creates a missing directory or SQLite database if its parent directory exists, and a
-/// missing table of PostgreSQL. It sends no request to a bucket. So the first call on the store
-/// reports a missing bucket, and [`create`] creates one.
+/// `open` never creates a store; [`create`] does. If a disk is not mounted or a path is mistyped, a
+/// new store would have locks and counters of its own. `mem:` and a prefix of a bucket need no
+/// creation. `open` sends no request to a bucket, so the first call reports a missing one.
 ///
 /// ```
 /// # #[tokio::main] async fn main() -> leasehold::Result<()> {
 /// # let directory = tempfile::tempdir().unwrap();
 /// # let path = directory.path().to_str().unwrap();
+/// # leasehold::create(path).await?;
 /// let store = leasehold::open(&format!("fs:{path}?durable=false")).await?;
 /// store.put("greeting", "hello").await?;
 /// # Ok(()) }
@@ -67,12 +71,17 @@ pub(crate) use role::RoleChecks;
 ///
 /// - A hot store returns an error for a value that is in the cold store.
 /// - A replica has no key that was deleted in the primary.
+/// - A replica, a partition and a store of a route refuse writes.
 /// - The old store of a migration, and a store that a route has replaced, refuse writes and locks.
 ///
 /// The role costs one read, before the first write or the first value that could be a stub. A
 /// combined store that receives the returned store as an underlying store sees it as it is stored.
 ///
-/// # Stores with the layer `Atomic`
+/// # Stores with layers
+///
+/// A stack file records its layers `compress`, `encrypt` and `verify` in the store. If a namespace
+/// began with `encrypt` or `verify`, a put without that layer returns
+/// [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput). The record is read beside the role.
 ///
 /// If the layer `Atomic` has written to a store, its keys return
 /// [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) until you add the layer. Leases, locks
@@ -146,29 +155,24 @@ pub(crate) use role::RoleChecks;
 /// # Errors
 /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the scheme or a parameter is
 ///   unknown. The message lists the known ones.
+/// - [`StoreNotFound`](leasehold_core::ErrorKind::StoreNotFound) if the store does not exist.
 /// - The error of the adapter if the store cannot be opened.
 pub async fn open(url: &str) -> Result<Store> {
-    open_with(url, IfMissing::CreateDirectory).await
-}
-
-/// Opens the store at a URL or a path, and never creates one.
-///
-/// Use it in a service that takes locks, after its store was created. If a disk is not mounted or a
-/// path is mistyped, [`open`] would create an empty store with locks of its own.
-///
-/// # Errors
-/// - [`StoreNotFound`](leasehold_core::ErrorKind::StoreNotFound) if the directory does not exist or
-///   is not a store. The first call on the store reports a missing bucket with the same kind.
-/// - The errors of [`open`].
-pub async fn open_existing(url: &str) -> Result<Store> {
     open_with(url, IfMissing::Fail).await
 }
 
-/// Opens the store at a URL or a path, and creates the directory or the bucket if it does not
-/// exist.
+/// Does the same as [`open`].
 ///
-/// Buckets are created only on S3, which requires the permission `s3:CreateBucket` even if the
-/// bucket exists. On other services, this is the same as [`open`].
+/// # Errors
+/// The errors of [`open`].
+pub async fn open_existing(url: &str) -> Result<Store> {
+    open(url).await
+}
+
+/// Opens the store at a URL or a path, and creates it if it does not exist.
+///
+/// The parent of a directory or of an SQLite database must exist. Buckets are created only on S3.
+/// Call it when you set up a store, and [`open`] in a service.
 ///
 /// # Errors
 /// The errors of [`open`], and those of the request that creates the bucket.
@@ -181,10 +185,21 @@ pub async fn create(url: &str) -> Result<Store> {
 pub(crate) enum IfMissing {
     /// Returns an error. The first request reports a missing bucket.
     Fail,
-    /// Creates a directory. The first request reports a missing bucket.
-    CreateDirectory,
-    /// Creates a directory, or a bucket on S3.
+    /// Creates a directory, a database, a table, or a bucket on S3.
     Create,
+}
+
+/// Adds the ways to create the store `name` to the error of a missing one.
+pub(crate) fn advise_creation(error: Error, name: &str) -> Error {
+    if error.kind() != ErrorKind::StoreNotFound {
+        return error;
+    }
+    let place = if name.contains("://") { "the URL" } else { "the path and the mount" };
+    let step = format!(
+        "check {place}; only if the store is new, create it with: leasehold init {name:?} (in Rust, \
+         call create; in Python, pass create=True)"
+    );
+    error.with_next_step(&step).with_refusal(Refusal::NotCreated)
 }
 
 /// The environment variables that a program has replaced. `None` hides a variable.
@@ -211,7 +226,10 @@ async fn open_with(url: &str, if_missing: IfMissing) -> Result<Store> {
             "this build cannot read stack files; build leasehold with the feature \"stack\"",
         ));
     }
-    Ok(RoleChecks::new(false).add_to(open_url(url, if_missing, &Variables::default()).await?))
+    let store = open_url(url, if_missing, &Variables::default()).await;
+    let store = store.map_err(|error| advise_creation(error, url))?;
+    let frames = FrameGuard::new(&store, None, OwnLayers::default(), true);
+    Ok(RoleChecks::new(false, frames.clone()).add_to(frames.guarded()))
 }
 
 /// Opens a store without layers.

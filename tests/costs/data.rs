@@ -109,7 +109,7 @@ pub(crate) async fn folders() -> Cost {
     let values = (0..60_000).map(|number| (format!("app/{:03}/{}", number % 200, number / 200), ""));
     assert!(bucket.values.put_many(values).await.iter().all(Result::is_ok));
     store.head("users/0000").await.unwrap();
-    let list = store.list("").delimiter('/').allow_empty_prefixes();
+    let list = store.list("").all().delimiter('/').allow_empty_prefixes();
     bucket.measure(async { assert_eq!(list.await.unwrap().len(), 200) }).await
 }
 

@@ -23,13 +23,13 @@ impl Host {
     }
 
     async fn open(&self) -> Store {
-        leasehold::open(&format!("fs:{}/a?durable=false", self.0.path().display())).await.unwrap()
+        leasehold::create(&format!("fs:{}/a?durable=false", self.0.path().display())).await.unwrap()
     }
 
     async fn open_stack(&self, text: &str) -> Store {
         let file = self.0.path().join("stack.toml");
         fs::write(&file, text).unwrap();
-        leasehold::open(file.to_str().unwrap()).await.unwrap()
+        leasehold::create(file.to_str().unwrap()).await.unwrap()
     }
 }
 
@@ -69,8 +69,23 @@ async fn plain_calls_on_a_store_with_the_layer_are_refused() {
         assert_refused(plain.get_many([key]).await.remove(0), "layer Atomic");
         assert_refused(plain.put_many([(key, "1")]).await.remove(0), "layer Atomic");
     }
-    assert_refused(plain.list("").await, "layer Atomic");
+    assert_refused(plain.list("").all().await, "layer Atomic");
     assert_eq!(count(&host.open().await.layer(Atomic::new())).await.unwrap(), 4);
+}
+
+#[tokio::test]
+async fn handle_from_before_the_layer_returns_no_header() {
+    for below in ["", "\n[[layer]]\nverify = {}", "\n[[layer]]\nnamespace = { name = 'bank' }"] {
+        let (host, stack) = (Host::new(), format!("store = 'fs:a?durable=false'{below}"));
+        let early = host.open_stack(&stack).await;
+        // A value of a program can look like a header.
+        early.put("text", "leasehold-atomic is a format\n").await.unwrap();
+        early.get("text").await.unwrap().unwrap().bytes().await.unwrap();
+        early.delete("text").await.unwrap();
+        count(&host.open_stack(&(stack + ATOMIC)).await).await.unwrap();
+        assert_refused(async { early.get("x").await?.unwrap().bytes().await }.await, "layer Atomic");
+        assert_refused(early.get_many(["x"]).await.remove(0), "layer Atomic");
+    }
 }
 
 #[tokio::test]
@@ -131,7 +146,7 @@ async fn reads_through_a_layer_added_by_mistake_change_nothing() {
     host.open().await.put("x", "1").await.unwrap();
     let mistaken = host.open().await.layer(Atomic::new());
     assert_eq!(mistaken.get_json("x").await.unwrap(), Some(1));
-    assert_eq!(mistaken.list("").await.unwrap().len(), 1);
+    assert_eq!(mistaken.list("").all().await.unwrap().len(), 1);
     assert_eq!(host.open().await.increment("x", 1).await.unwrap(), 2);
 }
 
@@ -176,7 +191,7 @@ async fn clients_of_a_served_store_use_its_layer() {
     let client = leasehold::open(&url).await.unwrap();
     assert_eq!(count(&client).await.unwrap(), 4);
     client.put("x", "7").await.unwrap();
-    assert_eq!(client.list("").await.unwrap().len(), 2);
+    assert_eq!(client.list("").all().await.unwrap().len(), 2);
 
     let doubled = leasehold::open(&url).await.unwrap().layer(Atomic::new());
     assert_refused(doubled.put("x", "8").await, "has the layer Atomic already");

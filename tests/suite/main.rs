@@ -5,6 +5,7 @@ mod busy_service;
 mod cache_consistency;
 mod coordination;
 mod examples;
+mod frame_guard;
 mod histories;
 mod layers;
 mod list_levels;

@@ -33,7 +33,7 @@ impl Host {
 
     async fn try_open(&self, text: &str) -> leasehold::Result<OpenStack> {
         fs::write(self.path("stack.toml"), text).unwrap();
-        Stack::load(self.path("stack.toml"))?.open().await
+        Stack::load(self.path("stack.toml"))?.create().await
     }
 
     async fn open(&self, text: &str) -> OpenStack {
@@ -41,7 +41,7 @@ impl Host {
     }
 
     async fn alone(&self, name: &str) -> Store {
-        leasehold::open(&self.path(name)).await.unwrap()
+        leasehold::create(&self.path(name)).await.unwrap()
     }
 
     fn rename(&self, from: &str, to: &str) {
@@ -232,10 +232,22 @@ async fn silent_replica_or_region_does_not_stop_a_start() {
             fs::write(host.path("stack.toml"), stack).unwrap();
             let stack = Stack::load(host.path("stack.toml")).unwrap();
             // The client of a bucket alone would try for almost a minute.
-            let opened = tokio::time::timeout(std::time::Duration::from_secs(20), stack.create()).await;
+            let opened = tokio::time::timeout(std::time::Duration::from_secs(20), stack.open()).await;
             assert_eq!(text(&opened.unwrap().unwrap().store, "a/k").await.unwrap(), "v");
         }
     }
+}
+
+#[tokio::test]
+async fn region_keeps_the_record_of_its_layers_itself() {
+    let host = Host::new();
+    let stack = "store = { region = 'eu', regions = [{ name = 'us', url = 'fs:a?durable=false' }, \
+                 { name = 'eu', url = 'fs:b?durable=false', keys = 'eu/**' }] }\nlayer = [{ verify = {} }]";
+    let opened = host.open(stack).await;
+    // So no write waits for the other region.
+    assert!(host.alone("b").await.head("_leasehold/frames").await.unwrap().is_some());
+    opened.mirrors[0].run().await.unwrap();
+    assert!(host.alone("a").await.head("_leasehold/frames").await.unwrap().is_some());
 }
 
 #[tokio::test]
@@ -264,6 +276,19 @@ async fn hot_store_alone_returns_no_mark() {
 }
 
 #[tokio::test]
+async fn hot_store_alone_returns_no_emptied_stub() {
+    let host = Host::new();
+    let opened = host.open(TIERED).await;
+    opened.store.put("moved", vec![7; 100]).await.unwrap();
+    opened.tiered[0].run().await.unwrap();
+    opened.store.put("empty", "").await.unwrap();
+    fs::write(host.path("a/moved"), "").unwrap();
+    let hot = host.alone("a").await;
+    assert!(hot.get("moved").await.is_err() && hot.head("moved").await.is_err());
+    assert_eq!(text(&hot, "empty").await.unwrap(), "");
+}
+
+#[tokio::test]
 async fn copy_alone_has_no_deleted_key() {
     let host = Host::new();
     let mirror = Mirror::new(host.alone("a").await).copy(host.alone("b").await).wait_for_copies();
@@ -287,8 +312,7 @@ async fn copy_alone_has_no_deleted_key() {
         assert_eq!(text(&copy, "returned").await.unwrap(), "2");
     }
     let copy = host.alone("b").await;
-    copy.put("deleted", "3").if_absent().await.unwrap();
-    assert!(copy.put("kept", "3").if_absent().await.unwrap_err().is_conflict());
+    assert_eq!(copy.put("deleted", "3").if_absent().await.unwrap_err().kind(), ErrorKind::InvalidInput);
 }
 
 #[tokio::test]

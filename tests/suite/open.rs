@@ -8,7 +8,7 @@ use leasehold::{Capability, ErrorKind};
 async fn open_path_or_fs_url_opens_same_directory() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().to_str().unwrap();
-    leasehold::open(path).await.unwrap().put("k", "v").await.unwrap();
+    leasehold::create(path).await.unwrap().put("k", "v").await.unwrap();
     for url in [format!("fs:{path}"), format!("fs://{path}"), format!("fs:{path}?durable=false")] {
         let store = leasehold::open(&url).await.unwrap();
         assert_eq!(store.get("k").await.unwrap().unwrap().text().await.unwrap(), "v", "{url}");
@@ -32,7 +32,7 @@ async fn open_directory_is_durable_by_default() {
         (format!("fs:{path}?durable=false"), false),
         ("mem:".to_owned(), false),
     ] {
-        let store = leasehold::open(&url).await.unwrap();
+        let store = leasehold::create(&url).await.unwrap();
         assert_eq!(store.capabilities().supports(Capability::Durable), durable && is_on_disk, "{url}");
     }
 }
@@ -50,7 +50,7 @@ async fn open_invalid_url_fails_with_reason() {
         ("fs:/tmp?single_host=maybe", "single_host must be true or false"),
         ("/no/such/parent/at/all", "parent directory does not exist"),
     ] {
-        let error = leasehold::open(url).await.unwrap_err();
+        let error = leasehold::create(url).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidInput, "{url}: {error}");
         assert!(error.to_string().contains(reason), "{url}: {error}");
     }
@@ -64,7 +64,7 @@ async fn open_database_by_url() {
     let path = path.to_str().unwrap();
     let missing = leasehold::open_existing(&format!("sqlite:{path}")).await.unwrap_err();
     assert_eq!(missing.kind(), ErrorKind::StoreNotFound, "{missing}");
-    leasehold::open(&format!("sqlite:{path}")).await.unwrap().put("k", "v").await.unwrap();
+    leasehold::create(&format!("sqlite:{path}")).await.unwrap().put("k", "v").await.unwrap();
     for (url, durable) in
         [(format!("sqlite:{path}"), true), (format!("sqlite://{path}?durable=false"), false)]
     {

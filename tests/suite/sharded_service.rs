@@ -72,7 +72,7 @@ async fn count(cluster: &Store, key: &str, has_ended: &AtomicBool, counted: &Not
 
 async fn kill_hosts_while_clients_count(url: &str, coordinator: &str) {
     let directory = tempfile::tempdir().unwrap();
-    let cluster = leasehold::open(url).await.unwrap();
+    let cluster = leasehold::create(url).await.unwrap();
     let mut hosts = HOSTS.map(|host| start(directory.path(), url, host, coordinator));
     let (has_ended, counted) = (AtomicBool::new(false), Notify::new());
     let keys: Vec<_> = (0..8).map(|client| format!("client-{client}")).collect();

@@ -70,7 +70,7 @@ async fn key_file_for_every_user_is_rejected() {
     let stack = Stack::parse(&full_config(directory.path())).unwrap();
     for (mode, is_private) in [(0o400, true), (0o640, true), (0o644, false), (0o604, false)] {
         set_mode(&directory.path().join("key"), mode);
-        match stack.open().await {
+        match stack.create().await {
             Ok(_) => assert!(is_private, "{mode:o}"),
             Err(error) => {
                 assert!(!is_private && error.to_string().contains("chmod 600"), "{mode:o}: {error}")
@@ -84,7 +84,7 @@ async fn open_toml_path_adds_all_layers() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("stack.toml");
     std::fs::write(&path, full_config(directory.path())).unwrap();
-    let store = leasehold::open(path.to_str().unwrap()).await.unwrap();
+    let store = leasehold::create(path.to_str().unwrap()).await.unwrap();
     store.put("balances/7", "12").await.unwrap();
     store.put("typing/7", "yes").await.unwrap();
     assert_eq!(store.get("typing/7").await.unwrap().unwrap().text().await.unwrap(), "yes");
@@ -95,7 +95,7 @@ async fn open_toml_path_adds_all_layers() {
 #[tokio::test]
 async fn open_stack_levels_list_weakened_capabilities() {
     let directory = tempfile::tempdir().unwrap();
-    let opened = Stack::parse(&full_config(directory.path())).unwrap().open().await.unwrap();
+    let opened = Stack::parse(&full_config(directory.path())).unwrap().create().await.unwrap();
     let weakened: Vec<_> = opened
         .levels
         .iter()
@@ -258,7 +258,7 @@ async fn open_invalid_settings_fails_with_line_and_reason() {
         ("batch = { mode = \"write-behind\", max-pending-bytes = \"1MiB\" }", "set together"),
     ] {
         let text = format!("store = \"mem:\"\n\n[[layer]]\n{layer}");
-        let message = Stack::parse(&text).unwrap().open().await.unwrap_err().to_string();
+        let message = Stack::parse(&text).unwrap().create().await.unwrap_err().to_string();
         assert!(message.starts_with("line 3: ") && message.contains(reason), "{layer} gives {message}");
     }
 }
@@ -270,7 +270,7 @@ async fn cache_with_an_unusable_directory_reads_from_the_store() {
     for disk in [damaged.path(), "/no/such/path".as_ref()] {
         let cache = format!("cache = {{ mode = 'revalidate', capacity = '1MiB', disk = {disk:?} }}");
         let stack = Stack::parse(&format!("store = 'mem:'\n[[layer]]\n{cache}")).unwrap();
-        let store = stack.open().await.unwrap().store;
+        let store = stack.create().await.unwrap().store;
         store.put("key", "value").await.unwrap();
         assert_eq!(store.get("key").await.unwrap().unwrap().bytes().await.unwrap(), "value");
     }
@@ -287,7 +287,7 @@ async fn error_about_misplaced_key_does_not_contain_it() {
     ] {
         let text = format!("store = \"mem:\"\n[[layer]]\n{layer}");
         let error = match Stack::parse(&text) {
-            Ok(stack) => stack.open().await.unwrap_err(),
+            Ok(stack) => stack.create().await.unwrap_err(),
             Err(error) => error,
         };
         assert!(!format!("{error} {error:?}").contains(&key[..32]), "{error}");
@@ -300,7 +300,7 @@ async fn open_invalid_stack_creates_no_store() {
     let store = directory.path().join("data");
     let text =
         format!("store = {:?}\n[[layer]]\ncompress = {{ codec = \"brotli\" }}", store.to_str().unwrap());
-    Stack::parse(&text).unwrap().open().await.unwrap_err();
+    Stack::parse(&text).unwrap().create().await.unwrap_err();
     assert!(!store.exists());
 }
 
@@ -312,10 +312,10 @@ async fn cache_with_disk_stores_values_in_directory() {
         "store = \"mem:\"\n[[layer]]\ncache = {{ mode = \"revalidate\", capacity = \"1MiB\", disk = {:?}, disk-size = \"100GiB\" }}",
         cache.to_str().unwrap()
     );
-    let store = Stack::parse(&text).unwrap().open().await.unwrap().store;
+    let store = Stack::parse(&text).unwrap().create().await.unwrap().store;
     // The memory has no space for a value of this size.
     store.put("k", vec![7; 1 << 20]).await.unwrap();
-    let parts = leasehold::open(cache.to_str().unwrap()).await.unwrap();
+    let parts = leasehold::create(cache.to_str().unwrap()).await.unwrap();
     while parts.list("").await.unwrap().is_empty() {
         assert_eq!(store.get("k").await.unwrap().unwrap().bytes().await.unwrap().len(), 1 << 20);
     }
@@ -336,12 +336,13 @@ async fn store_list_combines_stores_and_stack_files() {
         "store = [\n{{ keys = [\"old/**\", \"*/old\"], url = {:?} }},\n{{ url = \"mem:\" }}]\n[[layer]]\nretry = {{}}",
         path("old.toml")
     );
-    let opened = Stack::parse(&text).unwrap().open().await.unwrap();
+    let opened = Stack::parse(&text).unwrap().create().await.unwrap();
     for key in ["old/1", "a/old", "new"] {
         opened.store.put(key, "v").await.unwrap();
     }
-    let old = leasehold::open(&path("old.toml")).await.unwrap();
-    let keys: Vec<_> = old.list("").await.unwrap().into_iter().map(|entry| entry.key.to_string()).collect();
+    let old = leasehold::create(&path("old.toml")).await.unwrap();
+    let keys: Vec<_> =
+        old.list("").all().await.unwrap().into_iter().map(|entry| entry.key.to_string()).collect();
     let (origin, keys): (Vec<_>, Vec<_>) =
         keys.iter().partition(|key| key.starts_with("_leasehold/encoded/origin"));
     assert_eq!(keys, ["_leasehold/composite", "_leasehold/partial", "a/old", "old/1"]);
@@ -365,7 +366,7 @@ async fn relative_paths_start_at_the_directory_of_the_file() {
     std::fs::write(at("inner/stack.toml"), inner).unwrap();
     let outer = "store = [{ keys = \"a\", url = \"inner/stack.toml\" }, { url = \"other\" }]";
     std::fs::write(at("outer.toml"), outer).unwrap();
-    leasehold::open(at("outer.toml").to_str().unwrap()).await.unwrap();
+    leasehold::create(at("outer.toml").to_str().unwrap()).await.unwrap();
     assert!(at("inner/data").is_dir() && at("other").is_dir());
 }
 
@@ -383,7 +384,7 @@ fn stack_file_that_contains_itself_is_refused() {
 #[tokio::test]
 async fn hot_and_cold_store_are_combined() {
     let text = "store = { hot = \"mem:\", cold = \"mem:\", min-idle = \"0s\", min-bytes = \"3\" }";
-    let opened = Stack::parse(text).unwrap().open().await.unwrap();
+    let opened = Stack::parse(text).unwrap().create().await.unwrap();
     opened.store.put("small", "12").await.unwrap();
     opened.store.put("large", "123").await.unwrap();
     assert_eq!(opened.tiered[0].run().await.unwrap().moved, 1);
@@ -397,10 +398,10 @@ async fn old_and_new_store_are_combined() {
     let directory = tempfile::tempdir().unwrap();
     let [old, new] = ["old", "new"].map(|name| directory.path().join(name));
     let text = format!("store = {{ old = {old:?}, new = {new:?} }}");
-    let error = Stack::parse(&text).unwrap().open().await.unwrap_err();
+    let error = Stack::parse(&text).unwrap().create().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::StoreNotFound);
-    leasehold::open(old.to_str().unwrap()).await.unwrap().put("a", "1").await.unwrap();
-    let opened = Stack::parse(&text).unwrap().open().await.unwrap();
+    leasehold::create(old.to_str().unwrap()).await.unwrap().put("a", "1").await.unwrap();
+    let opened = Stack::parse(&text).unwrap().create().await.unwrap();
     opened.store.put("b", "2").await.unwrap();
     assert_eq!(opened.store.list("").await.unwrap().len(), 2);
     let roles: Vec<_> = opened.levels[0].members.iter().map(|member| member.role.as_str()).collect();
@@ -411,7 +412,7 @@ async fn old_and_new_store_are_combined() {
 async fn home_and_copies_are_combined() {
     let text =
         "store = { home = \"mem:\", copies = [\"mem:\"], failover-reads = true, read-timeout = \"1s\" }";
-    let opened = Stack::parse(text).unwrap().open().await.unwrap();
+    let opened = Stack::parse(text).unwrap().create().await.unwrap();
     opened.store.put("k", "v").await.unwrap();
     opened.mirrors[0].run().await.unwrap();
     assert_eq!(opened.mirrors[0].verify_contents().await.unwrap().compared, 1);
@@ -429,9 +430,9 @@ async fn wait_for_copies_is_a_boolean_or_a_number() {
     for (value, waits) in [("false", false), ("0", false), ("1", true), ("2", true), ("true", true)] {
         let stack = parse(value).unwrap();
         assert_eq!(stack.waits_for_copies(), waits);
-        stack.open().await.unwrap().store.put("k", "v").await.unwrap();
+        stack.create().await.unwrap().store.put("k", "v").await.unwrap();
     }
-    assert!(parse("3").unwrap().open().await.unwrap_err().to_string().contains("3 of 2 replicas"));
+    assert!(parse("3").unwrap().create().await.unwrap_err().to_string().contains("3 of 2 replicas"));
     assert!(parse("-1").unwrap_err().to_string().contains("a number of replicas"));
 }
 
@@ -441,7 +442,7 @@ async fn regions_are_combined() {
         { name = "us", url = "mem:", keys = "us/**" },
         { name = "eu", url = "mem:" },
     ] }"#;
-    let opened = Stack::parse(text).unwrap().open().await.unwrap();
+    let opened = Stack::parse(text).unwrap().create().await.unwrap();
     opened.store.put("us/a", "v").await.unwrap();
     assert_eq!(opened.store.get("us/a").await.unwrap().unwrap().text().await.unwrap(), "v");
     let roles: Vec<_> = opened.levels[0].members.iter().map(|member| member.role.as_str()).collect();
@@ -451,7 +452,7 @@ async fn regions_are_combined() {
 #[tokio::test]
 async fn partitions_are_combined() {
     let text = "store = { partitions = [\"mem:\", \"mem:\"], segments = 1 }";
-    let opened = Stack::parse(text).unwrap().open().await.unwrap();
+    let opened = Stack::parse(text).unwrap().create().await.unwrap();
     opened.store.put("a/1", "v").await.unwrap();
     assert_eq!(opened.partitioned[0].partitions().await.unwrap().len(), 2);
     let roles: Vec<_> = opened.levels[0].members.iter().map(|member| member.role.as_str()).collect();

@@ -74,7 +74,7 @@ async fn open(url: &str) -> Store {
     match url.strip_prefix("sqlite:") {
         // The tests of the workspace run without the feature for this URL.
         Some(path) => Store::new(Sqlite::open(path).durable(false).await.unwrap()),
-        None => leasehold::open(url).await.unwrap(),
+        None => leasehold::create(url).await.unwrap(),
     }
 }
 

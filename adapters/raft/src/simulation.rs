@@ -129,7 +129,7 @@ async fn read_everywhere(world: &World, machines: &mut [Machine]) -> Vec<Vec<lea
         assert_eq!(voters(world, machine).len(), 1, "a change of the voters is not complete");
     }
     for machine in &*machines {
-        lists.push(machine.store().list("").await.expect("the cluster works again"));
+        lists.push(machine.store().list("").all().await.expect("the cluster works again"));
     }
     lists
 }

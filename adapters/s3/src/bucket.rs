@@ -53,6 +53,10 @@ pub(crate) async fn create(client: &S3Client) -> Result<()> {
         {
             Ok(())
         }
+        // The caller needs no permission to create a bucket that exists.
+        Err(SendError::Rejected(response)) if response.code == "AccessDenied" => {
+            check_exists(client).await.map_err(|_| client.to_error(SendError::Rejected(response)))
+        }
         Err(error) => Err(client.to_error(error)),
     }
 }

@@ -30,6 +30,7 @@ pub(crate) fn count_requests(directory: &Path) -> bool {
     };
     let lock = |_| run(&["lock", "n", "--", "true"]);
 
+    run(&["init"]);
     run(&["put", "key", "first"]);
     lock(0);
     println!("\nrequests of a command on a mirror");

@@ -11,6 +11,7 @@ use crate::{
     call::Call,
     convert::{Value, exception, panicked},
     process::{Owned, Process},
+    values::Target,
 };
 
 /// A task that needs the result of a Python function for each of its attempts.
@@ -100,20 +101,20 @@ impl From<Error> for Failure {
 
 /// One attempt of a transaction.
 #[pyclass(frozen)]
-pub struct Transaction(pub Owned<leasehold::Transaction>);
+pub struct Transaction(pub Owned<(leasehold::Transaction, Target)>);
 
 #[pymethods]
 impl Transaction {
     fn get(&self, key: String) -> PyResult<Call> {
-        let transaction = self.0.get()?.clone();
-        Ok(Call::new(self.0.process, async move { Ok(transaction.get(key).await?.map(Vec::from)) }))
+        let (transaction, target) = self.0.get()?.clone();
+        Ok(Call::new(self.0.process, async move { target.checked(&key, transaction.get(&key).await?).await }))
     }
 
     fn put(&self, key: &str, value: Value) -> PyResult<()> {
-        self.0.get()?.put(key, value.0).map_err(exception)
+        self.0.get()?.0.put(key, value.0).map_err(exception)
     }
 
     fn delete(&self, key: &str) -> PyResult<()> {
-        self.0.get()?.delete(key).map_err(exception)
+        self.0.get()?.0.delete(key).map_err(exception)
     }
 }

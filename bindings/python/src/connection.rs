@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures_util::future::join;
 use leasehold::{
-    Capability, Error, Result, Stack, Store,
+    Bytes, Capability, Error, Result, Stack, Store,
     coordination::{Elections, Locks, Node, Ttl},
     store_url::StoreUrl,
 };
@@ -23,7 +23,8 @@ pub struct Connection {
     node: Node,
     /// The environment variables that are replaced for this store.
     variables: HashMap<String, Option<String>>,
-    store: OnceCell<Store>,
+    /// The store with the stack from which it was opened.
+    store: OnceCell<(Store, Stack)>,
     elections: OnceCell<Elections>,
     sessions: Arc<Sessions>,
     closed: SetOnce<()>,
@@ -58,6 +59,16 @@ impl Connection {
 
     /// Returns the store. After a fork or unpickling, the first call opens it again.
     pub async fn store(&self) -> Result<&Store> {
+        Ok(&self.opened().await?.0)
+    }
+
+    /// Returns `value`, unless it has the header of a fenced store or the frame of a missing layer.
+    pub async fn checked(&self, key: &str, value: Option<Bytes>) -> Result<Option<Vec<u8>>> {
+        self.opened().await?.1.check_value(key, value.as_deref().unwrap_or_default()).await?;
+        Ok(value.map(Vec::from))
+    }
+
+    async fn opened(&self) -> Result<&(Store, Stack)> {
         let reopen = || async {
             let stack = Stack::from_url(&self.url)?;
             // A new, empty store would have locks of its own, which exclude no other process.
@@ -88,7 +99,7 @@ impl Connection {
     pub async fn close(&self) -> Result<()> {
         // Fails if it was closed before.
         let _ = self.closed.set(());
-        close(&self.sessions, self.store.get().filter(|_| self.has_layers())).await
+        close(&self.sessions, self.store.get().map(|(store, _)| store).filter(|_| self.has_layers())).await
     }
 
     /// Waits until `close` is called.
@@ -101,11 +112,11 @@ impl Connection {
         Stack::is_stack_file(&self.url)
     }
 
-    async fn open_stack(&self, mut stack: Stack, create: bool) -> Result<Store> {
+    async fn open_stack(&self, mut stack: Stack, create: bool) -> Result<(Store, Stack)> {
         for (name, value) in &self.variables {
             stack = stack.with_variable(name, value.as_deref());
         }
-        let store = if create { stack.open().await? } else { stack.open_existing().await? }.store;
+        let store = if create { stack.create().await? } else { stack.open().await? }.store;
         let layered = self.has_layers().then(|| store.clone());
         let (mut dropped, mut exit) = (self.dropped.subscribe(), self.process.exit.subscribe());
         let sessions = self.sessions.clone();
@@ -121,7 +132,7 @@ impl Connection {
                 eprintln!("pyleasehold: the last writes may not be stored: {error}");
             }
         });
-        Ok(store)
+        Ok((store, stack))
     }
 }
 

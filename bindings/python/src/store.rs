@@ -54,9 +54,11 @@ impl Store {
 
     fn get_with_version(&self, key: String) -> PyResult<Call> {
         self.call(|connection| async move {
-            let Some(object) = connection.store().await?.get(key).await? else { return Ok(None) };
+            let Some(object) = connection.store().await?.get(&key).await? else { return Ok(None) };
             let version = object.version().to_string();
-            Ok(Some((Vec::from(leasehold::trim_counter(object.bytes().await?)), version)))
+            let value =
+                connection.checked(&key, Some(leasehold::trim_counter(object.bytes().await?))).await?;
+            Ok(value.map(|value| (value, version)))
         })
     }
 

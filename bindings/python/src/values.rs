@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::TryStreamExt;
-use leasehold::{Backoff, Change, Error, Result, coordination::FencedStore};
+use leasehold::{Backoff, Bytes, Change, Error, Result, coordination::FencedStore};
 use pyo3::prelude::*;
 
 use crate::{
@@ -19,7 +19,7 @@ use crate::{
 pub struct Values(Owned<Target>);
 
 #[derive(Clone)]
-struct Target {
+pub struct Target {
     connection: Arc<Connection>,
     fenced: Option<FencedStore>,
 }
@@ -43,8 +43,8 @@ impl Values {
             if let Some(fenced) = fenced {
                 return Ok(fenced.get(key).await?.map(Vec::from));
             }
-            let Some(object) = connection.store().await?.get(key).await? else { return Ok(None) };
-            Ok(Some(leasehold::trim_counter(object.bytes().await?).into()))
+            let Some(object) = connection.store().await?.get(&key).await? else { return Ok(None) };
+            connection.checked(&key, Some(leasehold::trim_counter(object.bytes().await?))).await
         }))
     }
 
@@ -63,7 +63,7 @@ impl Values {
         Ok(Call::new(self.0.process, async move { with_store!(target, |store| store.delete(key).await) }))
     }
 
-    fn list(&self, prefix: String, delimiter: Option<char>) -> PyResult<Call> {
+    fn list(&self, prefix: String, delimiter: Option<char>, all: bool) -> PyResult<Call> {
         let Target { connection, fenced } = self.0.get()?.clone();
         Ok(Call::new::<Vec<String>>(self.0.process, async move {
             if let Some(fenced) = fenced {
@@ -76,6 +76,7 @@ impl Values {
                 return Ok(names);
             }
             let list = connection.store().await?.list(prefix);
+            let list = if all { list.all() } else { list };
             let Some(delimiter) = delimiter else {
                 return list.stream().map_ok(|entry| entry.key.to_string()).try_collect().await;
             };
@@ -98,7 +99,8 @@ impl Values {
     fn transaction(&self) -> PyResult<Attempts> {
         let (process, target) = (self.0.process, self.0.get()?.clone());
         Ok(Attempts::new(process, |function| async move {
-            let body = |attempt| function.call(Argument::Transaction(Transaction(process.own(attempt))));
+            let transaction = |attempt| Transaction(process.own((attempt, target.clone())));
+            let body = |attempt| function.call(Argument::Transaction(transaction(attempt)));
             with_store!(target, |store| store.transaction(body).await.map(drop))
         }))
     }
@@ -111,13 +113,21 @@ impl Values {
 }
 
 impl Target {
+    /// Returns a value that this target has read, if it is fit for the caller.
+    pub async fn checked(&self, key: &str, value: Option<Bytes>) -> Result<Option<Vec<u8>>> {
+        match self.fenced {
+            Some(_) => Ok(value.map(Vec::from)),
+            None => self.connection.checked(key, value).await,
+        }
+    }
+
     /// The closure of the library's `update` cannot wait for Python without blocking a thread of
     /// the runtime. So `function` runs between a read and a compare-and-swap.
     async fn update(self, key: String, function: Function) -> Result<(), Failure> {
         let backoff = Backoff::default();
         for attempt in 0..backoff.max_attempts {
             let old = with_store!(self, |store| store.update(&key, |_| Change::Keep).await?);
-            let new = function.call(Argument::Value(old.clone().map(Vec::from))).await?;
+            let new = function.call(Argument::Value(self.checked(&key, old.clone()).await?)).await?;
             let Some(new) = new.filter(|new| Some(new) != old.as_ref()) else { return Ok(()) };
             let mut is_expected = false;
             let replace = |current| {

@@ -41,7 +41,7 @@ def lock_by_hand(client: Any) -> Iterator[None]:
 
 
 def compare(title: str, url: str, other: str, other_lock: NewLock) -> None:
-    store, twin = pyleasehold.open(url), asyncio.run(aio.open(url))
+    store, twin = pyleasehold.open(url, create=True), asyncio.run(aio.open(url))
     with Program(os.environ["LEASEHOLD_LOCK_EXAMPLE"], url, "rust") as rust:
         contenders: list[tuple[str, Callable[[], object]]] = [
             ("Rust", lambda: rust.ask(str(LOCKS))),

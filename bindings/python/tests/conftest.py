@@ -25,7 +25,9 @@ def endpoint() -> Iterator[str]:
 def url(request: pytest.FixtureRequest, tmp_path: Path, endpoint: str) -> str:
     if request.param == "directory":
         # A sync on a busy disk can take longer than a TTL.
-        return f"fs:{tmp_path}/store?durable=false"
+        url = f"fs:{tmp_path}/store?durable=false"
+        pyleasehold.open(url, create=True).close()
+        return url
     return f"s3://bucket/{uuid.uuid4()}?endpoint={endpoint}"
 
 

@@ -65,7 +65,7 @@ def test_lock_of_dead_parent_expires_beside_its_child(url: str) -> None:
 
 
 def die_during_a_write(path: str) -> None:
-    store = pyleasehold.open(path)
+    store = pyleasehold.open(path, create=True)
     store.put("key", b"first")
     store.put("key", b"second")
     if not os.fork():

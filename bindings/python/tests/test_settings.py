@@ -49,7 +49,7 @@ def test_forked_child_keeps_the_server(endpoint: str) -> None:
 
 def test_tilde_is_the_home_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))
-    pyleasehold.open("~/store").put("key", b"value")
+    pyleasehold.open("~/store", create=True).put("key", b"value")
     assert pyleasehold.open("fs:~/store").get("key") == (tmp_path / "store/key").read_bytes() == b"value"
 
 
@@ -76,7 +76,7 @@ def postgres() -> Iterator[str]:
 
 
 def lock_in_a_child(url: str) -> None:
-    store = pyleasehold.open(url, password=SECRET)
+    store = pyleasehold.open(url, password=SECRET, create=True)
     with store.lock("job"):
         if not os.fork():
             assert not is_free(store.lock("job"))

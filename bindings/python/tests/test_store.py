@@ -115,19 +115,20 @@ def test_pickle_of_relative_path_finds_the_store(
 ) -> None:
     stack_file(tmp_path, "fs:store", "atomic = {}")
     monkeypatch.chdir(tmp_path)
-    store = pyleasehold.open(path)
+    store = pyleasehold.open(path, create=True)
     store.put("key", b"value")
     monkeypatch.chdir(tmp_path.parent)
     assert pickle.loads(pickle.dumps(store)).get("key") == b"value"
 
 
 def test_missing_store_is_not_replaced_by_an_empty_one(tmp_path: Path) -> None:
-    pickled = pickle.dumps(pyleasehold.open(tmp_path / "store"))
+    pickled = pickle.dumps(pyleasehold.open(tmp_path / "store", create=True))
     shutil.rmtree(tmp_path / "store")
     with pytest.raises(Error):
         pickle.loads(pickled).get("key")
-    with pytest.raises(Error):
-        pyleasehold.open(tmp_path / "store", create=False)
+    with pytest.raises(Error, match="create=True"):
+        pyleasehold.open(tmp_path / "store")
+    assert not (tmp_path / "store").exists()
     pickled = pickle.dumps(pyleasehold.open(stack_file(tmp_path, "mem:", "verify = {}")))
     with pytest.raises(InvalidInput, match="in memory"):
         pickle.loads(pickled).get("key")
@@ -153,4 +154,29 @@ def test_own_keys_are_deleted_and_locks_stay(store: Store) -> None:
     with store.lock("job") as held:
         store.put("a", b"1")
         assert (store.list_own(), store.delete_prefix(""), store.list_own()) == (["a"], 1, [])
-        assert held.valid and "_locks/job" in store.list()
+        assert held.valid and "_locks/job" in store.list(all=True)
+        assert store.list() == store.list(delimiter="/") == [] != store.list("_locks/")
+
+
+def test_stored_form_of_a_value_is_refused(url: str, tmp_path: Path) -> None:
+    layered = pyleasehold.open(stack_file(tmp_path, url, "compress = {}"))
+    layered.put("packed", b"text" * 1000)
+    with layered.lock("job") as held:
+        held.fenced("data").put("key", b"value")
+    plain = pyleasehold.open(url)
+    for key, advice in ("packed", "layer compress"), ("data/key", "read_unfenced"):
+        with pytest.raises(InvalidInput, match=advice):
+            plain.get(key)
+        with pytest.raises(InvalidInput, match=advice):
+            plain.get_with_version(key)
+        with pytest.raises(InvalidInput, match=advice):
+            plain.update(key, lambda old: b"")
+    assert (layered.get("packed"), plain.read_unfenced("data/key")) == (b"text" * 1000, b"value")
+
+
+def test_transaction_refuses_a_fenced_value() -> None:
+    store = pyleasehold.open("mem:")
+    with store.lock("job") as held:
+        held.fenced("data").put("key", b"value")
+    with pytest.raises(InvalidInput, match="read_unfenced"):
+        store.transaction(lambda tx: tx.get("data/key"))

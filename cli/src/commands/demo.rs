@@ -6,7 +6,9 @@ mod group;
 use leasehold::Store;
 use leasehold_demo::DemoArgs;
 
-use crate::{exit::CliError, signals, store};
+use leasehold_operations::stores::open::{open_or_create, shared_stack};
+
+use crate::{exit::CliError, operation::context, signals, store};
 
 /// The hidden subcommand that runs one node of the demo.
 pub(crate) const NODE_COMMAND: &str = "demo-node";
@@ -21,7 +23,10 @@ pub(crate) async fn run(arguments: DemoArgs, url: Option<String>) -> Result<u8, 
 }
 
 async fn run_on(arguments: DemoArgs, url: Option<String>) -> Result<u8, CliError> {
-    let store = open(url.as_deref()).await?;
+    let store = match &url {
+        Some(url) => Some(open_or_create(context(), &shared_stack(url)?).await?),
+        None => None,
+    };
     let mut node_arguments = vec![NODE_COMMAND.to_owned()];
     node_arguments.extend(url.map(|url| format!("--store={url}")));
     signals::set_received();

@@ -6,21 +6,23 @@ use clap::Args;
 use futures_util::StreamExt;
 use leasehold::{ErrorKind, OmittedNames, Stack, Store, store_url::StoreUrl};
 use leasehold_operations::stores::{
-    destination::warn_of_plain_followers,
     open::{create_store, find_missing_stores, probe, shared_stack},
+    paths::is_store,
 };
+use leasehold_stack::record_layers;
 use serde_json::json;
 
 use crate::{exit::CliError, operation::context, output};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Creates a directory, whose parent must exist, or a bucket on S3. If the store exists already, it is \
-not changed, and init only checks that it can be read.
+Creates a directory, whose parent must exist, a database, a table or a bucket on S3. With a stack \
+file, it records the layers compress, encrypt and verify in the store. It changes nothing else in a \
+store that exists already.
 
-Commands that read or coordinate never create a store. With a mistyped path or a missing mount, \
-they fail instead of working on an empty one. But each prefix of an existing bucket is a store \
-already, so a mistyped one has its own locks.
+Commands that read, write or coordinate never create a store. With a mistyped path or a missing \
+mount, they fail instead of working on an empty one. But each prefix of an existing bucket is a \
+store already, so a mistyped one has its own locks.
 
 Examples:
   leasehold init ./data
@@ -29,6 +31,9 @@ pub(crate) struct InitArgs {
     /// The store to create, instead of --store
     #[arg(value_name = "URL")]
     pub(crate) url: Option<String>,
+    /// Replace the layers and keys that the store has recorded with those of this stack file
+    #[arg(long)]
+    force: bool,
     /// Print one line of JSON
     #[arg(long)]
     json: bool,
@@ -45,14 +50,23 @@ pub(crate) async fn run(arguments: InitArgs, url: String) -> Result<u8, CliError
         return output::print_bytes(schema.as_bytes()).map(|_| 0);
     }
     let stack = shared_stack(&url)?;
-    let (store, created) = match probe(stack.open_existing().await).await {
+    if arguments.force && !Stack::is_stack_file(&url) {
+        return Err(CliError::usage(
+            "--force records the layers of a stack file; give the one of the programs",
+        ));
+    }
+    let is_extended = stack.directories().into_iter().any(is_store);
+    let (store, created) = match probe(stack.open().await).await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound => (create(&stack).await?, true),
         result => (result?, false),
     };
+    if Stack::is_stack_file(&url) && (arguments.force || !created && !stack.is_read_only()) {
+        record_layers(&stack.open().await?, arguments.force).await?;
+    }
     if created {
         // The first page shows the subdirectories of a directory that had files before.
         let omitted = OmittedNames::default();
-        store.list("").count_omitted(&omitted).stream().next().await.transpose()?;
+        store.list("").all().count_omitted(&omitted).stream().next().await.transpose()?;
         if omitted.count() > 0 {
             output::print_note(&format!(
                 "{} subdirectories or files did not become values; add their content with: leasehold put",
@@ -66,14 +80,15 @@ pub(crate) async fn run(arguments: InitArgs, url: String) -> Result<u8, CliError
              system is mounted, with `leasehold check`"
         ));
     }
-    warn_of_plain_followers(context(), &stack);
     if arguments.json {
         output::print_json(&json!({"store": store.to_string(), "created": created}))?;
     } else if created {
-        output::print_line(&format!("created a new store in {store}"))?;
+        let what = if is_extended { "the missing parts of" } else { "a new store in" };
+        output::print_line(&format!("created {what} {store}"))?;
     } else {
-        output::print_line(&format!("{store} is a store already"))?;
-        if stack.directories().is_empty() && store.list("").stream().next().await.is_none() {
+        let recorded = if arguments.force { ", and has recorded the layers of this stack file" } else { "" };
+        output::print_line(&format!("{store} is a store already{recorded}"))?;
+        if stack.directories().is_empty() && store.list("").all().stream().next().await.is_none() {
             output::print_note("it has no keys, like each new or mistyped prefix of a bucket");
         }
     }

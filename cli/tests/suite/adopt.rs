@@ -24,7 +24,7 @@ impl Machine {
             machine
                 .write(name, &format!("store = {{ hot = 'fs:{name}?durable=false', {settings} }}\n{layers}"));
         }
-        for line in ["put report 42", "tier run", "put recent 7"] {
+        for line in ["init", "put report 42", "tier run", "put recent 7"] {
             machine.run(&format!("--store prod.toml {line}")).expect(0);
         }
         machine
@@ -112,6 +112,7 @@ fn detached_home_can_join_other_stores() {
     let machine = Machine(tempfile::tempdir().unwrap());
     machine.write("mirror", "store = { home = 'fs:home?durable=false', copies = ['fs:copy?durable=false'] }");
     machine.write("tiered", "store = { hot = 'fs:home?durable=false', cold = 'fs:cold?durable=false' }");
+    machine.run("init mirror.toml").expect(0);
     machine.run("--store mirror.toml put report 42").expect(0);
     machine.run("mirror run mirror.toml").expect(0);
     machine.run("detach copy").expect_error(2, "mirror restore");
@@ -145,6 +146,7 @@ fn copy_of_a_log_deletes_blocks_after_adopt() {
 fn stack_file_of_a_replaced_route_is_refused() {
     let machine = Machine(tempfile::tempdir().unwrap());
     machine.write("route", "store = [{ keys = 'wal/*', url = 'fs:wal' }, { url = 'fs:rest' }]");
+    machine.run("init route.toml").expect(0);
     machine.run("--store route.toml put a 1").expect(0);
     machine.run("routes change route.toml fs:one").expect(0);
     machine.run("--store route.toml put late 2").expect_error(2, "was replaced");
@@ -155,7 +157,7 @@ fn stack_file_of_a_replaced_route_is_refused() {
 #[test]
 fn snapshots_from_before_a_move_are_deleted_on_request() {
     let machine = Machine(tempfile::tempdir().unwrap());
-    for line in ["init fs:backup", "--store fs:old put a 1"] {
+    for line in ["init fs:backup", "init fs:old", "--store fs:old put a 1"] {
         machine.run(line).expect(0);
     }
     let save = |store: &str| {

@@ -13,7 +13,8 @@ use crate::support::{
 
 const SAVE: &str = "$LH maintain; $LH snapshot create backup";
 
-const SINGLE: &str = "echo 'store = \"fs:data\"' > stack.toml; $LH put a 1; $LH put b 2; $LH init backup";
+const SINGLE: &str =
+    "echo 'store = \"fs:data\"' > stack.toml; $LH init; $LH put a 1; $LH put b 2; $LH init backup";
 
 /// Checks that `check` fails with `options`, and that a problem contains `words`.
 #[track_caller]
@@ -57,8 +58,7 @@ fn check_works_without_the_permission_to_write() {
 
 #[test]
 fn check_with_read_finds_a_value_under_a_removed_key() {
-    let rotate =
-        "encrypted stack.toml fs:data 1; $LH put old 1; encrypted stack.toml fs:data 2 1; $LH put new 2";
+    let rotate = "encrypted stack.toml fs:data 1; $LH init; $LH put old 1; encrypted stack.toml fs:data 2 1; $LH put new 2";
     let workspace = Workspace::new(&format!("{ENCRYPTED}\n{rotate}; $LH check --read"));
     workspace.run(&format!("{ENCRYPTED}\nencrypted stack.toml fs:data 2")).expect(0);
     let outcome = workspace.run("$LH check --read");
@@ -70,7 +70,7 @@ fn check_needs_a_snapshot_of_this_store() {
     let workspace = Workspace::new(SINGLE);
     assert_problem(&workspace, "--repository backup", "it is empty");
     // The other store has had the same path, and so its snapshot has the same name.
-    workspace.run("$LH snapshot create backup; mv data other; $LH put a 1; $LH put b 1").expect(0);
+    workspace.run("$LH snapshot create backup; mv data other; $LH init; $LH put a 1; $LH put b 1").expect(0);
     assert_problem(&workspace, "--repository backup", "no snapshot of this store");
     workspace.run("$LH check other --repository backup").expect(0);
 
@@ -91,7 +91,7 @@ fn check_finds_a_read_only_store_by_its_name() {
 
 #[test]
 fn check_finds_a_snapshot_that_lacks_older_values() {
-    let workspace = Workspace::new(&format!("{SINGLE}; $LH snapshot create backup; $LH put c 3"));
+    let workspace = Workspace::new(&format!("{SINGLE}; $LH snapshot create backup; $LH init; $LH put c 3"));
     workspace.run("$LH check --repository backup").expect(0);
     ["data/a", "data/b", "data/c"].into_iter().for_each(|file| workspace.age(file));
     assert_problem(&workspace, "--repository backup", "has 2 values, but 3 in the store are older");
@@ -121,7 +121,7 @@ fn check_of_an_empty_store_warns() {
 fn key_that_the_primary_has_lost_is_returned_by_the_advice() {
     let workspace = Workspace::new(
         r#"echo 'store = { home = "data", copies = ["one", "two"] }' > stack.toml
-        for key in kept lost deleted; do $LH put $key 1; done; $LH maintain; $LH del deleted; rm data/lost; $LH maintain"#,
+        $LH init; for key in kept lost deleted; do $LH put $key 1; done; $LH maintain; $LH del deleted; rm data/lost; $LH maintain"#,
     );
     let warning = workspace.run("$LH check").expect(1).stderr;
     assert!(warning.contains(r#"lacks 1 key that is in the trash: "lost";"#), "{warning}");

@@ -5,8 +5,9 @@ use crate::support::workspace::workspace;
 #[test]
 #[cfg(target_os = "linux")]
 fn saved_original_is_not_detached_through_a_link() {
-    let workspace =
-        workspace("$LH --store data put a 1; $LH --store data snapshot create backup; ln -s data staging");
+    let workspace = workspace(
+        "$LH init data; $LH --store data put a 1; $LH --store data snapshot create backup; ln -s data staging",
+    );
     workspace.run("$LH detach staging").expect_error(2, "not known to be a clone");
 }
 
@@ -26,7 +27,7 @@ fn range_of_a_detached_clone_is_foreign_in_its_original() {
 fn interrupted_detach_has_raised_the_ids() {
     for store in ["'data'", "{ hot = 'data', cold = 'cold' }", "{ home = 'data', copies = ['replica'] }"] {
         let workspace = workspace(&format!(
-            r#"stack stack.toml "{store}" "$secret"; $LH put a 1; $LH maintain; cp -a data clone; sed -i s/data/clone/ stack.toml"#
+            r#"stack stack.toml "{store}" "$secret"; $LH init; $LH put a 1; $LH maintain; cp -a data clone; sed -i s/data/clone/ stack.toml"#
         ));
         // The command ends when it cannot print its result.
         workspace.run(r#"! $LH detach --json > /dev/full; sed -i "1c store = 'clone'" stack.toml"#).expect(0);

@@ -21,10 +21,10 @@ fn suggested_commands_are_quoted() {
         echo 'store = "data"' > s.toml; echo "layer = [{ encrypt = { keys = [{ id = '1', file = 'my key' }] } }]" >> s.toml
         printf 'name = "a"\ndirectory = "a"\n' > 'my node.toml'"#,
     );
-    let stderr = workspace.run("$LH --store s.toml put a 1").expect(2).stderr;
+    let stderr = workspace.run("$LH init s.toml; $LH --store s.toml put a 1").expect(2).stderr;
     let (advice, command) = stderr.split_once("run: ").unwrap();
     assert!(advice.contains("defaultMode: 0440"), "{stderr}");
-    workspace.run(&format!("{command} $LH --store s.toml put a 1")).expect(0);
+    workspace.run(&format!("{command} $LH init s.toml")).expect(0);
     assert!(
         workspace.run("$LH node init 'my node.toml'").expect(0).stderr.contains("node run 'my node.toml'")
     );

@@ -169,7 +169,7 @@ fn sample_of_regions_continues() {
 fn tombstone_without_attributes_is_no_later_write() {
     let workspace = workspace(
         r#"mkdir live; stack live/app.toml "{ home = 'data', copies = ['replica'] }"
-        export LEASEHOLD_STORE=live/app.toml; $LH put a 1; $LH put b 1; $LH maintain; $LH del b; $LH maintain
+        export LEASEHOLD_STORE=live/app.toml; $LH init; $LH put a 1; $LH put b 1; $LH maintain; $LH del b; $LH maintain
         cp -r live saved; rm -r live; mv saved live"#,
     );
     workspace.run("$LH adopt live/app.toml --force; $LH maintain live/app.toml").expect(0);
@@ -179,7 +179,7 @@ fn tombstone_without_attributes_is_no_later_write() {
 fn new_regions_hide_no_existing_key() {
     let workspace = workspace(
         r#"stack stack.toml "{ region = 'eu', regions = [{ name = 'us', url = 'us', keys = 'a' }, { name = 'eu', url = 'eu' }] }"
-        $LH --store eu put a 1; $LH --store eu put b 2"#,
+        $LH init eu; $LH --store eu put a 1; $LH --store eu put b 2"#,
     );
     workspace.run("$LH init").expect_error(2, "would hide keys");
     assert_eq!(workspace.run("$LH --store eu del a; $LH get b").stdout, "2");

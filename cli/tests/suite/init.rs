@@ -14,16 +14,18 @@ fn directory_with_other_files_does_not_become_a_store_by_itself() {
     fs::write(&file, "db01").unwrap();
     let put = |url: &str| run(&mut leasehold(["--store", url, "put", "hostname", "x"]));
     for url in [&path, &format!("fs:{path}"), &format!("fs://{path}?durable=false")] {
-        put(url).expect_error(2, "contains other files, such as \"hostname\"");
+        put(url).expect_error(2, "there is no store in this directory");
         assert_eq!(fs::read(&file).unwrap(), b"db01");
     }
+    run(&mut leasehold(["conformance", &path])).expect_error(2, "contains other files, such as \"hostname\"");
     run(&mut leasehold(["init", &path])).expect(0);
     put(&path).expect(0);
 }
 
 #[test]
 fn init_names_a_missing_underlying_store() {
-    let workspace = workspace(r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1"#);
+    let workspace =
+        workspace(r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH init; $LH put a 1"#);
     assert_eq!(workspace.run("$LH init").expect(0).stderr, "");
     assert!(workspace.run("rm -r replica; $LH init").expect(0).stderr.contains("(copy 1) is missing"));
 }
@@ -43,27 +45,6 @@ fn init_creates_store_once() {
     run(&mut leasehold(["init"])).expect_error(2, "no store is given");
     run(&mut leasehold(["init", "mem:"])).expect_error(2, "cannot open mem:");
     run(&mut leasehold(["init", &format!("{path}/no/where")])).expect_error(2, "parent directory");
-}
-
-#[test]
-fn write_creates_store_with_message() {
-    for arguments in [&["put", "k", "1"][..], &["incr", "k"], &["cas", "k", "--absent", "1"]] {
-        let store = TestStore::missing();
-        let first = store.run(arguments).expect(0);
-        assert_eq!(
-            first.stderr,
-            format!("leasehold: created a new store in fs:{}\n", store.path().display())
-        );
-        assert_eq!(store.run(["put", "k", "1"]).expect(0).stderr, "");
-        let store = TestStore::missing();
-        assert_eq!(store.run([&["--quiet"], arguments].concat()).expect(0).stderr, "");
-    }
-    // A command that fails because of its arguments creates nothing.
-    let store = TestStore::missing();
-    for arguments in [&["put", "a\n", "v"][..], &["put", "k", "@/no/such/file"], &["incr", "_locks/l"]] {
-        store.run(arguments).expect(2);
-    }
-    assert!(!store.path().exists());
 }
 
 #[test]
@@ -106,8 +87,8 @@ fn missing_bucket_is_refused_and_created_by_init() {
 }
 
 #[test]
-fn put_after_an_interrupted_creation_creates_the_store() {
-    let workspace = Workspace::new("$LH init data; rm data/.leasehold/format");
+fn init_after_an_interrupted_creation_creates_the_store() {
+    let workspace = Workspace::new("$LH init data; rm data/.leasehold/format; $LH init data");
     assert_eq!(
         workspace.run("$LH --store data put a 1 > /dev/null; $LH --store data get a").expect(0).stdout,
         "1"

@@ -62,11 +62,11 @@ fn maintain_applies_the_retention_in_all_namespaces() {
         echo 'store = "fs:data"' > stack.toml
         { cat stack.toml; echo 'layer = [{ namespace = { name = "app" } }]'; } > app.toml
         for store in stack.toml app.toml; do
-            $LH --store $store log create jobs --remove-consumed
+            $LH init $store; $LH --store $store log create jobs --remove-consumed
             seq 3 | $LH --store $store log append jobs
             $LH --store $store log move-group jobs mailer --to end
         done
-        $LH log create gone && $LH log delete gone"#,
+        $LH init && $LH log create gone && $LH log delete gone"#,
     );
     let removed = "compacted; the retention removed 3 messages";
     let printed = workspace.run("$LH maintain").expect(0).stdout;
@@ -75,7 +75,7 @@ fn maintain_applies_the_retention_in_all_namespaces() {
 
 #[test]
 fn maintain_removes_only_long_dead_workers() {
-    let workspace = Workspace::new("echo 'store = \"fs:data\"' > stack.toml; $LH log create jobs");
+    let workspace = Workspace::new("echo 'store = \"fs:data\"' > stack.toml; $LH init; $LH log create jobs");
     let group = "_cluster/logs/jobs/0/groups/mailer";
     workspace.run(&format!(
         "{{ cat stack.toml; echo 'layer = [{{ namespace = {{ name = \"{group}\" }} }}]'; }} > group.toml"

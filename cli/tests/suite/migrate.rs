@@ -49,9 +49,9 @@ async fn killed_migration_loses_no_value_while_others_write() {
     let [old, new] = stores(&directory).await;
     let file = directory.path().join("stack.toml");
     fs::write(&file, format!("store = {{ old = {old:?}, new = {new:?} }}")).unwrap();
-    let store = leasehold::open(file.to_str().unwrap()).await.unwrap();
+    let store = leasehold::create(file.to_str().unwrap()).await.unwrap();
     let mut expected = BTreeMap::new();
-    for entry in store.list("").await.unwrap() {
+    for entry in store.list("").all().await.unwrap() {
         let value = store.get(&entry.key).await.unwrap().unwrap().text().await.unwrap();
         expected.insert(entry.key.to_string(), (entry.metadata.version, value));
     }
@@ -118,6 +118,7 @@ fn init_and_migrate_report_files_that_are_not_values() {
 fn old_store_refuses_writes_and_locks_until_its_release() {
     let directory = tempfile::tempdir().unwrap();
     let command = |line: &str| run(leasehold(line.split(' ')).current_dir(&directory));
+    command("init fs:old").expect(0);
     command("--store fs:old put a 1").expect(0);
     let plan = command("migrate fs:old fs:new --offline --dry-run").expect(0).stdout;
     assert!(plan.contains("would copy 1 value (1 B)") && !directory.path().join("new").exists(), "{plan}");
@@ -139,6 +140,7 @@ fn old_store_refuses_writes_and_locks_until_its_release() {
 fn release_without_the_new_store_warns_of_missing_writes() {
     let directory = tempfile::tempdir().unwrap();
     let command = |line: &str| run(leasehold(line.split(' ')).current_dir(&directory));
+    command("init fs:old").expect(0);
     command("--store fs:old put a 1").expect(0);
     command("migrate fs:old fs:new").expect(0);
     let warning = command("migrate fs:old --release --new-store-lost --quiet --json").expect(0).stderr;
@@ -149,6 +151,7 @@ fn release_without_the_new_store_warns_of_missing_writes() {
 fn end_that_ignores_old_writes_warns() {
     let directory = tempfile::tempdir().unwrap();
     let command = |line: &str| run(leasehold(line.split(' ')).current_dir(&directory));
+    command("init fs:old").expect(0);
     command("--store fs:old put a 1").expect(0);
     let warning = command("migrate fs:old fs:new --offline --ignore-old-writes --quiet").expect(0).stderr;
     assert!(warning.contains("only the old store has the changes"), "{warning}");
@@ -173,7 +176,7 @@ async fn verify_reports_a_program_that_still_uses_the_old_store() {
 }
 
 #[test]
-fn encrypted_store_stays_encrypted_or_causes_a_warning() {
+fn encrypted_store_stays_encrypted() {
     let directory = tempfile::tempdir().unwrap();
     let command = |line: &str| {
         let keys = [("RIGHT", "1".repeat(64)), ("WRONG", "2".repeat(64))];
@@ -185,13 +188,37 @@ fn encrypted_store_stays_encrypted_or_causes_a_warning() {
         );
         fs::write(directory.path().join(format!("{file}.toml")), text).unwrap();
     }
+    command("init old.toml").expect(0);
     command("--store old.toml put a secret").expect(0);
-    assert!(
-        command("migrate old.toml fs:plain --dry-run --quiet").expect(0).stderr.contains("as plain text")
-    );
+    command("migrate old.toml fs:plain --dry-run").expect_error(2, "as plain text");
     command("migrate wrong.toml new.toml --offline").expect(4);
     assert!(!command("migrate old.toml new.toml --offline --verify").expect(0).stderr.contains("plain text"));
     assert_eq!(command("--store new.toml get a").expect(0).stdout, "secret");
     assert!(!String::from_utf8_lossy(&fs::read(directory.path().join("new/a")).unwrap()).contains("secret"));
     command("--store old.toml put a later").expect_error(2, "--release");
+}
+
+#[test]
+fn offline_migration_beside_a_live_holder_is_refused() {
+    for hold in ["$LH lock job", "$LH elect job", "$LH --store app.toml lock job"] {
+        let workspace = crate::support::workspace::workspace(
+            r#"stack stack.toml "'data'"; stack app.toml "'data'" "{ namespace = { name = 'a/b' } }"
+            $LH init; $LH put a 1"#,
+        );
+        workspace.run(&format!("{hold} -- $LH migrate data new --offline")).expect_error(2, "job");
+        let planned = workspace.run(&format!("{hold} -- $LH migrate data new --offline --dry-run"));
+        assert!(planned.expect(0).stderr.contains("stop all programs"));
+        workspace.run("test ! -e new && $LH migrate data new --offline").expect(0);
+    }
+}
+
+#[test]
+fn offline_migration_after_a_killed_holder_succeeds() {
+    let workspace =
+        crate::support::workspace::workspace(r#"stack stack.toml "'data'"; $LH init; $LH put a 1"#);
+    for hold in ["lock", "elect"] {
+        workspace.run(&format!("$LH {hold} job -- sh -c 'kill -9 $PPID' || true"));
+    }
+    workspace.run("grep -q held data/_cluster%/elections%/job%/leader").expect(0);
+    workspace.run("$LH migrate data new --offline").expect(0);
 }

@@ -271,7 +271,7 @@ const NAMESPACE: &str = "[[layer]]\nnamespace = { name = 'app' }";
 fn changed_trial_restore_takes_over_only_on_request() {
     let workspace = Workspace::new(
         r#"echo 'store = { home = "fs:home?durable=false", copies = ["fs:copy?durable=false"] }' > stack.toml
-        $LH put a 1; $LH put gone 1; $LH ids allocate orders 1; echo 1 | $LH log append jobs; $LH maintain
+        $LH init; $LH put a 1; $LH put gone 1; $LH ids allocate orders 1; echo 1 | $LH log append jobs; $LH maintain
         $LH del gone; $LH maintain; rm -r home"#,
     );
     let try_out = |change: &str| {
@@ -319,8 +319,8 @@ fn set_copies_with_json_prints_each_replica() {
 #[test]
 fn first_replica_does_not_call_its_primary_new() {
     let workspace = Workspace::new(
-        r#"$LH --store data put a 1; echo 'store = { home = "data", copies = ["replica"] }' > stack.toml"#,
+        r#"$LH init data; $LH --store data put a 1; echo 'store = { home = "data", copies = ["replica"] }' > stack.toml"#,
     );
-    let note = workspace.run("$LH put b 2").expect(0).stderr;
+    let note = workspace.run("$LH init").expect(0).stdout;
     assert!(note.contains("created the missing parts of"), "{note}");
 }

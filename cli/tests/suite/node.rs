@@ -255,7 +255,7 @@ fn acknowledged_writes_survive_power_failures_of_all_members() {
         (0..3).for_each(|index| group.restart(index));
     }
     written.extend(acknowledged.iter().take(300));
-    let entries = runtime.block_on(store.list("").into_future()).unwrap();
+    let entries = runtime.block_on(store.list("").all().into_future()).unwrap();
     let stored: HashSet<_> = entries.iter().map(|entry| entry.key.as_str()).collect();
     for key in written {
         assert!(stored.contains(key.as_str()), "{key} is lost");

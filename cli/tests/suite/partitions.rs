@@ -68,7 +68,7 @@ fn status_and_plan_print_partitions() {
 #[tokio::test]
 async fn kept_value_is_printed_through_the_layers() {
     let workspace = Workspace::new(
-        r#"printf 'store = { partitions = ["fs:1"] }\nlayer = [{ verify = {} }]' > stack.toml; $LH put a precious"#,
+        r#"printf 'store = { partitions = ["fs:1"] }\nlayer = [{ verify = {} }]' > stack.toml; $LH init; $LH put a precious"#,
     );
     // A move deletes through this gate.
     let stack = Stack::from_url(workspace.path("1").to_str().unwrap()).unwrap();

@@ -45,6 +45,7 @@ fn store_and_repository_work_without_the_old_key() {
     let large = "large".repeat(500);
     use_keys(&[1]);
     site.run("init backup.toml").expect(0);
+    app("init").expect(0);
     app(&format!("put a {large} --attribute owner=ada")).expect(0);
     let work = [
         "lock job -- true",
@@ -83,8 +84,10 @@ fn cold_values_keep_the_old_key_until_a_pass_deletes_them() {
     let tiered = "{ hot = 'fs:hot?durable=false', cold = 'fs:cold?durable=false', min-idle = '0s', min-bytes = '1', grace = '0s' }";
     let app = |arguments: &str| site.run(&format!("--store app.toml {arguments}"));
     encrypted(&site, "app", tiered, &[1], "");
-    site.run("init fs:backup").expect(0);
-    for arguments in ["put a 1", "snapshot create fs:backup", "tier run"] {
+    app("init").expect(0);
+    site.write("backup.toml", "store = 'fs:backup'");
+    site.run("init backup.toml").expect(0);
+    for arguments in ["put a 1", "snapshot create backup.toml", "tier run"] {
         app(arguments).expect(0);
     }
     encrypted(&site, "app", tiered, &[2, 1], "");
@@ -105,6 +108,7 @@ fn cold_values_keep_the_old_key_until_a_pass_deletes_them() {
 fn snapshot_by_url_is_reported_and_restored_by_url() {
     let site = Site::new();
     encrypted(&site, "app", "'fs:data?durable=false'", &[1], "");
+    site.run("init app.toml").expect(0);
     site.run("--store app.toml put a 1").expect(0);
     site.run("init fs:backup").expect(0);
     assert!(site.run("--store fs:data snapshot create fs:backup").expect(0).stderr.contains("layer encrypt"));
@@ -130,7 +134,7 @@ fn snapshot_by_url_is_reported_and_restored_by_url() {
 fn clone_prunes_no_snapshot_of_its_original() {
     let site = Site::new();
     site.run("init fs:backup").expect(0);
-    for arguments in ["put a 1", "snapshot create fs:backup", "snapshot create fs:backup"] {
+    for arguments in ["init", "put a 1", "snapshot create fs:backup", "snapshot create fs:backup"] {
         site.run(&format!("--store fs:production {arguments}")).expect(0);
     }
     copy_directory(&site, "production", "staging");
@@ -143,7 +147,7 @@ fn advice_for_a_plain_record_repairs_locks_and_ids() {
     let workspace = Workspace::new(
         r#"(umask 077; printf "%064d" 1 > key)
         printf "store = 'fs:data'\nlayer = [{ encrypt = { keys = [{ id = '1', file = 'key' }] } }]" > stack.toml
-        $LH put a 1; $LH lock other -- true; $LH --store fs:data put plain 1"#,
+        $LH init fs:data; $LH --store fs:data put plain 1; $LH put a 1; $LH lock other -- true"#,
     );
     for (command, key) in [("lock job -- true", "_locks/job"), ("ids allocate o 10", "_cluster/ids/o/pool")] {
         workspace.run(&format!("$LH --store fs:data {command}")).expect(0);

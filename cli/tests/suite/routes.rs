@@ -19,6 +19,7 @@ fn change_divides_a_store_and_joins_it_again() {
         let text = format!("store = [{{ keys = {keys:?}, url = {url:?} }}, {{ url = \"fs:data\" }}]");
         fs::write(directory.path().join(file), text).unwrap();
     }
+    command("init fs:data").expect(0);
     for key in ["a/1", "b/1"] {
         command(&format!("--store fs:data put {key} {key}")).expect(0);
     }
@@ -45,7 +46,7 @@ fn change_from_a_combined_store_with_layers_moves_values() {
         echo 'store = [{ keys = "a/**", url = "fs:fast" }, { url = "inner.toml" }]' > new.toml
         cp inner.toml stack.toml
         echo 'layer = [{ verify = {} }]' | tee -a new.toml >> stack.toml
-        $LH put a/1 first; $LH put b/1 second"#,
+        $LH init; $LH put a/1 first; $LH put b/1 second"#,
     );
     assert_eq!(workspace.run("$LH routes change stack.toml new.toml --json").expect(0).json()["deleted"], 1);
     let values = workspace.run("$LH --store new.toml get a/1; $LH --store new.toml get b/1").expect(0).stdout;
@@ -56,7 +57,7 @@ fn change_from_a_combined_store_with_layers_moves_values() {
 fn replaced_single_store_refuses_writes_until_it_returns() {
     let workspace = Workspace::new(
         r#"echo 'store = [{ keys = "a/**", url = "fs:fast" }, { url = "fs:rest" }]' > stack.toml
-        $LH --store fs:data put a/1 first; $LH routes change fs:data stack.toml"#,
+        $LH init fs:data; $LH --store fs:data put a/1 first; $LH routes change fs:data stack.toml"#,
     );
     for command in ["put late 1", "ids allocate orders 1", "lock job -- true"] {
         workspace.run(&format!("$LH --store fs:data {command}")).expect_error(2, "accepts no writes");

@@ -270,11 +270,11 @@ fn log_has_a_line_for_each_request_without_secrets() {
         "{log}"
     );
     assert_eq!(line(&["GET /photos/a%20b", "status=403", "access_key=-"]), 1, "{log}");
-    // Before its first write, the client reads the role of the store.
-    assert_eq!(line(&["GET /photos/_leasehold/composite"]), 1, "{log}");
+    // Before its first write, the client reads the role and the layers of the store.
+    assert_eq!(line(&["GET /photos/_leasehold/"]), 2, "{log}");
     // Each client reads two records to find out whether the layer `Atomic` is used.
     assert_eq!(line(&["GET /photos/_cluster/atomic/"]), 4, "{log}");
-    assert_eq!(line(&["status="]), 7, "{log}");
+    assert_eq!(line(&["status="]), 8, "{log}");
     assert!(!log.contains("secret") && !log.to_lowercase().contains("signature"), "{log}");
 }
 

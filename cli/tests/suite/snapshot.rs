@@ -198,7 +198,7 @@ async fn write_all(store: &Store, round: u64) {
 
 async fn read_all(store: &Store) -> Vec<(String, String)> {
     let mut values = Vec::new();
-    for entry in store.list("").await.unwrap().into_iter().filter(|entry| !entry.key.starts_with('_')) {
+    for entry in store.list("").all().await.unwrap().into_iter().filter(|entry| !entry.key.starts_with('_')) {
         let text = store.get(&entry.key).await.unwrap().unwrap().text().await.unwrap();
         values.push((entry.key.to_string(), text));
     }

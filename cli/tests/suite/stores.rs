@@ -3,6 +3,7 @@
 mod cloud_services;
 #[cfg(all(feature = "azure", feature = "gcs"))]
 mod credentials;
+mod defaults;
 mod round_trips;
 #[cfg(feature = "sqlite")]
 mod sqlite;
@@ -13,7 +14,7 @@ use std::fs;
 use crate::support::{Running, TestStore, leasehold, run};
 
 /// Commands that must not create a store, because its path may be mistyped.
-const COMMANDS: [&[&str]; 23] = [
+const COMMANDS: [&[&str]; 22] = [
     &["get", "k"],
     &["stat", "k"],
     &["ls"],
@@ -34,7 +35,6 @@ const COMMANDS: [&[&str]; 23] = [
     &["cluster", "members"],
     &["cluster", "shards"],
     &["cluster", "watch"],
-    &["demo", "--json"],
     &["serve", "s3", "--listen", "127.0.0.1:0"],
     &["stack"],
 ];
@@ -51,7 +51,7 @@ fn missing_store_is_refused_and_not_created() {
             command.env("AWS_ACCESS_KEY_ID", "id").env("AWS_SECRET_ACCESS_KEY", "secret");
             // Some of these commands would run until they are interrupted.
             let refused = Running::start(command).wait().expect_error(2, words);
-            assert!(refused.stderr.contains("leasehold init URL"), "{refused:?}");
+            assert!(refused.stderr.contains("leasehold init"), "{refused:?}");
         }
         assert_eq!(store.path().exists(), directory_exists);
     }

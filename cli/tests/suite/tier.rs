@@ -58,7 +58,7 @@ async fn tier_status_counts_the_hits_of_all_processes() {
     fs::write(&file, text.replace("grace", "promote = \"1MiB\", grace")).unwrap();
     used.run(&["tier", "status"]).expect_error(2, "promote is at least");
     fs::write(&file, text.replace("grace", "promote = \"64MiB\", grace")).unwrap();
-    let store = leasehold::open(file.to_str().unwrap()).await.unwrap();
+    let store = leasehold::create(file.to_str().unwrap()).await.unwrap();
     for _ in 0..2 {
         store.get("report").await.unwrap().unwrap().bytes().await.unwrap();
     }
@@ -178,7 +178,7 @@ fn killed_tier_runs_lose_no_value() {
     let directory = tempfile::tempdir().unwrap();
     let file = stack_file(&directory);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let store = runtime.block_on(leasehold::open(file.to_str().unwrap())).unwrap();
+    let store = runtime.block_on(leasehold::create(file.to_str().unwrap())).unwrap();
     let mut expected = BTreeMap::new();
     for round in 0..KILLS {
         let start = |_| leasehold(["tier", "run"]).arg(&file).stdout(Stdio::null()).spawn().unwrap();
@@ -224,7 +224,7 @@ async fn check_all(store: &Store, expected: &BTreeMap<String, (Version, String)>
         };
         assert_eq!(found.as_ref(), expected.get(&key), "{key}");
     }
-    assert_eq!(store.list("").await.unwrap().len(), expected.len());
+    assert_eq!(store.list("").all().await.unwrap().len(), expected.len());
 }
 
 #[test]
@@ -233,7 +233,7 @@ fn recursive_del_above_a_cold_store_deletes_nothing() {
         r#"
         printf 'store = "fs:bucket"\nlayer = [{ namespace = { name = "archive/cold" } }]' > cold.toml
         echo 'store = { hot = "fs:hot", cold = "cold.toml", min-idle = "0s", min-bytes = "1B" }' > stack.toml
-        $LH put a precious; $LH tier run"#,
+        $LH init; $LH put a precious; $LH tier run"#,
     );
     workspace.run("$LH --store bucket del -r archive").expect_error(2, "nothing was deleted");
     assert_eq!(workspace.run("$LH get a").expect(0).stdout, "precious");

@@ -24,6 +24,7 @@ impl Site {
     /// Returns a site with the layer, and the keys `a` and `b`.
     fn with_values() -> Self {
         let site = Self::new(&format!("store = {DATA:?}{ATOMIC}"));
+        site.run("init").expect(0);
         site.run("transact --put a 1 --put b -2").expect(0);
         site
     }
@@ -122,6 +123,7 @@ fn transact_value_can_start_with_a_dash() {
 fn transact_without_the_layer_gives_a_step_that_works() {
     for (store, kept) in [(DATA, String::new()), ("stack.toml", format!("store = {DATA:?}\n"))] {
         let site = Site::new(&kept);
+        site.run(&format!("init {DATA}")).expect(0);
         site.run(&format!("--store {DATA} put a 1")).expect(0);
         let command = "transact --if-equal a 1 --put b 2";
         let advice = site.run(&format!("--store {store} {command}")).expect_error(4, "layer Atomic").stderr;
@@ -136,6 +138,7 @@ fn transact_without_the_layer_gives_a_step_that_works() {
 #[test]
 fn transact_in_a_database_needs_no_layer() {
     let site = Site::new("store = 'sqlite:app.db?durable=false'");
+    site.run("init").expect(0);
     site.run("transact --if-absent a --put a 1 --put b 2").expect(0);
     site.run("transact --if-absent a --put a 1 --put b 3").expect_error(1, "exists already");
     assert_eq!(site.stdout("get b"), "2");
@@ -202,6 +205,7 @@ fn migration_through_the_layer_removes_it() {
 fn mirror_restore_says_that_transactions_may_be_split() {
     for restore in ["mirror restore stack.toml --force", "mirror restore fs:new fs:copy"] {
         let site = Site::new(&format!("store = {{ home = {DATA:?}, copies = ['fs:copy'] }}{ATOMIC}"));
+        site.run("init").expect(0);
         site.run("transact --put a 1 --put b 2").expect(0);
         site.run("mirror run").expect(0);
         site.write("stack.toml", &format!("store = {{ home = 'fs:new', copies = ['fs:copy'] }}{ATOMIC}"));

@@ -29,7 +29,10 @@ fn old_directory_opens_only_after_the_upgrade() {
     }
     let report = store.run(["upgrade", "--json", "--lease", "nightly"]).expect(0).json();
     assert_eq!(report, json!({"dry_run": false, "old_directory": true, "converted": 1, "skipped": 0}));
-    assert_eq!(store.run(["get", "report"]).expect(0).stdout, OLD_FENCED.replace("guarded", "fenced"));
+    assert_eq!(
+        store.run(["get", "report", "--raw"]).expect(0).stdout,
+        OLD_FENCED.replace("guarded", "fenced")
+    );
     assert_eq!(run(&mut leasehold(["upgrade", &store.url()])).expect(0).stdout, "the store is up to date\n");
 }
 

@@ -18,7 +18,14 @@ fn options() -> Options {
 }
 
 async fn keys(store: &Store) -> Vec<String> {
-    store.list("").await.expect("the store is in memory").iter().map(|entry| entry.key.to_string()).collect()
+    store
+        .list("")
+        .all()
+        .await
+        .expect("the store is in memory")
+        .iter()
+        .map(|entry| entry.key.to_string())
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

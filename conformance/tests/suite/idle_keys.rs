@@ -9,7 +9,7 @@ use leasehold_memory::Memory;
 /// Gives each idle key an earlier value, as a lost cache or a write that is applied late would.
 async fn roll_back(store: &Store) -> Result<()> {
     loop {
-        for entry in store.list("").await?.into_iter().filter(|entry| entry.key.contains("idle")) {
+        for entry in store.list("").all().await?.into_iter().filter(|entry| entry.key.contains("idle")) {
             store.compare_and_swap(&entry.key, "last", "old").await?;
         }
         tokio::time::sleep(Duration::from_millis(10)).await;

@@ -40,7 +40,7 @@ pub(crate) async fn find_locations(store: &Store, host: &str, shard: Option<Shar
     };
     let (mut found, mut last) = (Vec::new(), None::<Key>);
     loop {
-        let mut list = store.list(&prefix);
+        let mut list = store.list(&prefix).all();
         if let Some(last) = last {
             list = list.start_after(last);
         }

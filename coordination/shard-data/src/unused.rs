@@ -79,6 +79,6 @@ pub(crate) async fn delete_location(
     let folder = location_folder(shard, location);
     // Without this key, no owner takes over the values that an interrupted deletion leaves.
     delete(Key::new(format!("{folder}/{OWNER}"))?).await?;
-    let keys = target.list(format!("{folder}/")).stream().map_ok(|entry| entry.key);
+    let keys = target.list(format!("{folder}/")).all().stream().map_ok(|entry| entry.key);
     keys.try_for_each_concurrent(MAX_CONCURRENT_KEYS, delete).await
 }

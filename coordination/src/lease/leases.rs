@@ -163,7 +163,7 @@ impl Leases {
     }
 
     /// Works like [`monitor`](Self::monitor) for a lease for internal use.
-    pub(super) async fn monitor_internal(&self, name: &str) -> Result<Availability> {
+    pub(crate) async fn monitor_internal(&self, name: &str) -> Result<Availability> {
         let key = Key::new(format!("{}/{name}", self.inner.prefix))?;
         Box::pin(monitor(&self.inner, name, &self.inner.driver(&key))).await
     }

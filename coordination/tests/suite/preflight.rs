@@ -30,7 +30,7 @@ async fn store_that_ignores_conditions_is_rejected() {
     let error = refusal(&probe).await;
     assert_eq!(error.kind(), ErrorKind::Unsupported(Capability::ConditionalPut));
     assert!(error.to_string().contains("does not keep conditional writes"), "{error}");
-    assert!(probe.store().list("").await.unwrap().is_empty());
+    assert!(probe.store().list("").all().await.unwrap().is_empty());
     assert!(
         refusal(&probe).await.to_string().contains("conditional"),
         "no result is stored, so the store is tested again"
@@ -40,11 +40,11 @@ async fn store_that_ignores_conditions_is_rejected() {
 #[tokio::test]
 async fn public_test_ignores_the_saved_result() {
     let (probe, _clock, store, _leases) = world("a").await;
-    let keys = store.list("").await.unwrap().len();
+    let keys = store.list("").all().await.unwrap().len();
     probe.take();
     test_conditional_writes(&store).await.unwrap();
     assert!(probe.take().puts >= 18);
-    assert_eq!(store.list("").await.unwrap().len(), keys);
+    assert_eq!(store.list("").all().await.unwrap().len(), keys);
 
     // `connect` accepts this store for a reader.
     probe.all_puts(Some(Fault::Denied));
@@ -85,7 +85,8 @@ async fn race_without_a_winner_is_repeated_once() {
 #[tokio::test]
 async fn check_leaves_only_its_result_in_the_store() {
     let (_probe, _clock, store, _leases) = world("a").await;
-    let keys: Vec<_> = store.list("").await.unwrap().into_iter().map(|entry| entry.key.to_string()).collect();
+    let keys: Vec<_> =
+        store.list("").all().await.unwrap().into_iter().map(|entry| entry.key.to_string()).collect();
     assert_eq!(keys, ["_locks/.preflight/marker", "_locks/.preflight/result-1"]);
 }
 
@@ -121,7 +122,7 @@ async fn copied_result_is_not_trusted() {
     let (_probe, _clock, original, _leases) = world("a").await;
     let copy = Probe::ignoring_conditions();
     let copied = copy.store();
-    for entry in original.list("").await.unwrap() {
+    for entry in original.list("").all().await.unwrap() {
         let value = original.get(&entry.key).await.unwrap().unwrap().bytes().await.unwrap();
         copied.put(&entry.key, value).await.unwrap();
     }
@@ -148,7 +149,7 @@ async fn failed_check_is_not_saved_as_a_result() {
     let connecting = tokio::spawn(Leases::connect(store.clone(), node.clone()));
     let error = clock.advance_until(connecting, 1).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Timeout, "{error}");
-    assert!(store.list("").await.unwrap().is_empty());
+    assert!(store.list("").all().await.unwrap().is_empty());
     // A short outage is retried.
     probe.all_puts(None);
     probe.next_puts([Fault::ReplyLost, Fault::Refused]);

@@ -2,6 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+/// The start of the record of a multi-primary key, in any format.
+pub const MULTI_PRIMARY_MAGIC: &str = "leasehold-geo/";
+
 /// The record that allows a restore to continue although the new primary has keys.
 ///
 /// It exists until the replicas follow that store.

@@ -90,19 +90,27 @@ impl Frame {
     /// # Errors
     /// The error of the first chunks of `body`.
     pub async fn peek(body: Body) -> Result<(Option<Self>, Body)> {
+        Self::start(body).await.map(|(start, body)| (Self::of(&start), body))
+    }
+
+    /// Returns the bytes of a value that [`nested`](Self::nested) needs, and its unchanged content.
+    ///
+    /// # Errors
+    /// The error of the first chunks of `body`.
+    pub async fn start(body: Body) -> Result<(Bytes, Body)> {
         let size = body.size();
         let mut rest = match body.try_into_bytes() {
-            Ok(bytes) => return Ok((Self::of(&bytes), bytes.into())),
+            Ok(bytes) => return Ok((bytes.clone(), bytes.into())),
             Err(body) => body.into_stream().fuse(),
         };
         let (mut chunks, mut start) = (Vec::new(), Vec::new());
-        while start.len() < Self::START_BYTES as usize
+        while start.len() < Self::NESTED_BYTES as usize
             && let Some(chunk) = rest.try_next().await?
         {
-            start.extend(chunk.iter().copied().take(Self::START_BYTES as usize));
+            start.extend(chunk.iter().copied().take(Self::NESTED_BYTES as usize));
             chunks.push(Ok(chunk));
         }
-        Ok((Self::of(&start), Body::from_stream(stream::iter(chunks).chain(rest).boxed(), size)))
+        Ok((start.into(), Body::from_stream(stream::iter(chunks).chain(rest).boxed(), size)))
     }
 
     /// Returns one of the first values of `store` that has a searched frame.
@@ -161,16 +169,21 @@ impl Frame {
     pub fn key(self) -> Option<KeyId> {
         if let Self::Encrypt(key) = self { Some(key) } else { None }
     }
-}
 
-impl fmt::Display for Frame {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
+    /// Returns the name of the layer in a stack file.
+    pub fn name(self) -> &'static str {
+        match self {
             Self::Atomic => "atomic",
             Self::Compress => "compress",
             Self::Verify => "verify",
             Self::Encrypt(_) => "encrypt",
-        })
+        }
+    }
+}
+
+impl fmt::Display for Frame {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
     }
 }
 

@@ -2,8 +2,7 @@
 
 use crate::Error;
 
-/// The reason of an [`InvalidInput`](crate::ErrorKind::InvalidInput) error, for code that reacts to
-/// it.
+/// The reason of a refused call, for code that reacts to it.
 ///
 /// It is not sent to other processes, so an error from a served store has none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +17,8 @@ pub enum Refusal {
     Foreign,
     /// Values would move into a store that ends with its process.
     Volatile,
+    /// The store does not exist, and the error names the command that creates it.
+    NotCreated,
 }
 
 impl Refusal {

@@ -267,16 +267,22 @@ pub struct List<'a> {
 
 impl<'a> List<'a> {
     pub(super) fn new(adapter: &'a Arc<dyn StorageAdapter>, prefix: Result<Prefix>) -> Self {
-        Self {
-            adapter,
-            options: prefix.map(ListOptions::prefix),
-            exact_sizes: false,
-            hides_internal: false,
-            limit: usize::MAX,
-        }
+        let names_internal =
+            |it: &Prefix| it.as_str().split('/').any(|it| InternalFolder::named(it).is_some());
+        let hides_internal = !prefix.as_ref().is_ok_and(names_internal);
+        let options = prefix.map(ListOptions::prefix);
+        Self { adapter, options, exact_sizes: false, hides_internal, limit: usize::MAX }
     }
 
-    /// Leaves out the records of Leasehold, such as `_locks/`, in all namespaces.
+    /// Also lists the records of Leasehold, such as `_locks/`.
+    ///
+    /// If you delete these, two processes can hold one lock.
+    pub fn all(mut self) -> Self {
+        self.hides_internal = false;
+        self
+    }
+
+    /// Leaves out the records of Leasehold even if the prefix names them.
     pub fn without_internal(mut self) -> Self {
         self.hides_internal = true;
         self

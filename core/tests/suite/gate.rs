@@ -28,7 +28,7 @@ async fn open(decider: &Store, target: &Store) -> Result<Gate> {
 
 async fn content(store: &Store) -> Vec<(String, String)> {
     let mut content = Vec::new();
-    for entry in store.list("").await.unwrap() {
+    for entry in store.list("").all().await.unwrap() {
         let text = store.get(&entry.key).await.unwrap().unwrap().text().await.unwrap();
         content.push((entry.key.as_str().to_owned(), text));
     }

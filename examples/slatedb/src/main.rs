@@ -8,7 +8,7 @@ use slatedb::Db;
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let url = std::env::args().nth(1).ok_or("no store was given; pass its URL, such as fs:/tmp/runs")?;
-    let objects = AsObjectStore::new(leasehold::open(&url).await?);
+    let objects = AsObjectStore::new(leasehold::create(&url).await?);
     let db = Db::open("db", Arc::new(objects)).await?;
 
     let earlier: u64 = match db.get("runs").await? {

@@ -14,7 +14,7 @@ const VALUES_PER_ROUND: usize = 50;
 
 /// Opens the directory, as another process would.
 async fn objects(directory: &Path) -> Arc<dyn ObjectStore> {
-    Arc::new(AsObjectStore::new(leasehold::open(directory.to_str().unwrap()).await.unwrap()))
+    Arc::new(AsObjectStore::new(leasehold::create(directory.to_str().unwrap()).await.unwrap()))
 }
 
 /// Opens a writer without background work, so that only the test creates and deletes manifests.

@@ -50,7 +50,7 @@ pub fn check(input: &[u8]) -> bool {
 }
 
 async fn use_store(store: Store, new: &[u8]) -> Result<()> {
-    store.list("").await?;
+    store.list("").all().await?;
     for (key, _) in VALUES {
         let size = store.head(key).await?.map(|metadata| metadata.size);
         assert_eq!(size, read(&store, key).await?.map(|value| value.len() as u64));

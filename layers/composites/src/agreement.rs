@@ -218,7 +218,7 @@ impl Found {
         is_hidden: Option<IsHidden<'_>>,
     ) -> Result<(ReservedKeys, Vec<Store>)> {
         self.refuse_replaced_route(members, settings)?;
-        self.fail_lost_replicas(members).await;
+        self.fail_lost_replicas(members);
         let known = self.check(members, settings)?;
         let is_new = known.as_ref().is_none_or(|known| known.phase == Phase::New);
         let is_incomplete = is_new || (0..members.len()).any(|index| self.lacks_record(index));
@@ -266,8 +266,8 @@ impl Found {
         ))
     }
 
-    /// Lets the replicas count as failed that were emptied, or that belong to other stores.
-    async fn fail_lost_replicas(&mut self, members: &[Member<'_>]) {
+    /// Lets the replicas count as failed that have no record, or that belong to other stores.
+    fn fail_lost_replicas(&mut self, members: &[Member<'_>]) {
         let is_home = |record: &Record| record.role == Role::Home && record.phase == Phase::Active;
         let Some(home) = self.records[0].clone().filter(is_home) else { return };
         for (index, member) in members.iter().enumerate().skip(1) {
@@ -276,7 +276,7 @@ impl Found {
             {
                 (self.records[index], self.failures[index]) = (None, Some(error));
             } else if self.lacks_record(index) {
-                self.failures[index] = check_not_emptied(member).await.err();
+                self.failures[index] = Some(unrecorded_replica(member.store));
             }
         }
     }
@@ -299,14 +299,11 @@ impl Found {
     }
 }
 
-/// Fails if a replica without a record has no keys, as after its bucket was created again.
-async fn check_not_emptied(Member { role, store, .. }: &Member<'_>) -> Result<()> {
-    if !matches!(role, Role::Replica(_)) || has_keys(store).await? {
-        return Ok(());
-    }
-    let message = "the replica has neither keys nor a record, so nothing is copied to it; check its URL, or fill \
+/// Returns the error for a replica without a record, as after its bucket was created again.
+pub(crate) fn unrecorded_replica(store: &Store) -> Error {
+    let message = "the replica has no record of this mirror, so nothing is copied to it; check its URL, or fill \
                    it again with `leasehold mirror set-copies`";
-    Err(Error::new(ErrorKind::Unavailable, message).with_store(*store))
+    Error::invalid_input(message).with_store(store)
 }
 
 /// Returns a handle for an underlying store that has failed. Its record is compared before its
@@ -318,8 +315,11 @@ fn check_later(member: &Member<'_>, first: &Store, known: Record, depth: usize) 
         async move {
             let member = Member { role, store: &store, can_join: false };
             let (key, record) = find(&store).await?;
+            let is_replica = matches!(member.role, Role::Replica(_));
+            if is_replica && record.as_ref().is_none_or(|record| record.phase == Phase::Ended) {
+                return Err(unrecorded_replica(&store));
+            }
             let Some(record) = record else {
-                check_not_emptied(&member).await?;
                 return Err(replaced(&member, known.settings()));
             };
             // The clone ID may have been renewed since this process has started.
@@ -376,7 +376,7 @@ async fn refuse_hidden_keys(members: &[Member<'_>], is_hidden: IsHidden<'_>, mov
 }
 
 /// Lists the keys of callers, and the records of logs that will write blocks.
-fn caller_keys(store: &Store) -> impl Stream<Item = Result<Key>> + Unpin {
+pub(crate) fn caller_keys(store: &Store) -> impl Stream<Item = Result<Key>> + Unpin {
     let keys = store.adapter().list(ListOptions::default()).map_ok(|entry| entry.key);
     keys.try_filter(|key| ready(!key.starts_with(FOLDER) || Gate::is_record_of_log(key)))
 }

@@ -3,14 +3,16 @@
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Entry, Error, Key, Result, Store,
-    safety::{FOLDER, Identity, MEMBER_RECORD, Membership, Role, SNAPSHOT_HISTORY, is_mark_content},
+    safety::{
+        FOLDER, Identity, LayerRecord, MEMBER_RECORD, Membership, Role, SNAPSHOT_HISTORY, is_mark_content,
+    },
 };
 
 use crate::{
     agreement::{find, has_keys},
-    marks::MARK_BYTES,
     partitioned::has_all_partitions,
     pass::visit_all,
+    tiered::{is_emptied_stub, may_be_stub},
 };
 
 /// Makes `store` independent of its original, and of the combined store to which it belongs.
@@ -83,7 +85,9 @@ pub(crate) async fn erase_records(store: &Store) -> Result<()> {
     store.delete(format!("{folder}id")).await?;
     store.flush().await?;
     let is_erased = |key: &Key| {
-        *key != record && !key.trim_start_matches(FOLDER).starts_with(leasehold_formats::jobs::KEPT)
+        *key != record
+            && key.as_str() != LayerRecord::KEY
+            && !key.trim_start_matches(FOLDER).starts_with(leasehold_formats::jobs::KEPT)
     };
     let erase =
         async |entry: Entry| if is_erased(&entry.key) { store.delete(entry.key).await } else { Ok(()) };
@@ -94,11 +98,11 @@ pub(crate) async fn erase_records(store: &Store) -> Result<()> {
 }
 
 async fn first_mark(store: &Store) -> Result<Option<Key>> {
-    let mut entries = store.list("").stream();
+    let mut entries = store.list("").all().stream();
     while let Some(Entry { key, metadata, .. }) = entries.try_next().await? {
-        if metadata.size == MARK_BYTES
+        if may_be_stub(&metadata)
             && let Some(object) = store.get(&key).await?
-            && is_mark_content(&object.bytes().await?)
+            && (is_emptied_stub(&object.metadata) || is_mark_content(&object.bytes().await?))
         {
             return Ok(Some(key));
         }

@@ -6,7 +6,7 @@ pub(crate) use leasehold_testkit::text;
 /// Returns a clone of a store with all records and attributes, as a backup of its disk would be.
 pub(crate) async fn backup(store: &Store) -> Store {
     let copy = Store::new(leasehold_memory::Memory::new());
-    for entry in store.list("").await.unwrap() {
+    for entry in store.list("").all().await.unwrap() {
         let object = store.get(&entry.key).await.unwrap().unwrap();
         copy.put(entry.key, object.body).attributes(object.metadata.attributes).await.unwrap();
     }
@@ -15,6 +15,6 @@ pub(crate) async fn backup(store: &Store) -> Store {
 
 /// Returns all keys of callers.
 pub(crate) async fn keys(store: &Store) -> Vec<String> {
-    let entries = store.list("").await.unwrap();
+    let entries = store.list("").all().await.unwrap();
     entries.iter().map(|entry| entry.key.to_string()).filter(|key| !key.starts_with('_')).collect()
 }

@@ -92,6 +92,12 @@ impl DiskCache {
     /// Returns `None` if the cache has no disk.
     pub(super) fn new(cache: &Cache, home: Arc<dyn StorageAdapter>) -> Option<Arc<Self>> {
         let DiskSettings { store, capacity, part_bytes, pending } = cache.disk.clone()?;
+        if home.capabilities().encoding().encrypts() && !store.capabilities().encoding().encrypts() {
+            tracing::warn!(
+                "the cache keeps decrypted values only in memory; to use its disk, put Encrypt above it"
+            );
+            return None;
+        }
         let Cache { environment, counters, .. } = cache;
         let parts = Arc::new(PartStore {
             disk: store.clone(),

@@ -71,14 +71,14 @@ impl KeyRing {
         self.0.iter().map(|key| key.id.as_str())
     }
 
-    /// Returns a number that distinguishes keys with the same `id`, or `None` for an unknown id.
+    /// Returns a text that distinguishes keys with the same `id`, or `None` for an unknown id.
     ///
     /// It is eight encrypted zeros, so it reveals no more than any value with a known content.
     #[doc(hidden)]
-    pub fn fingerprint(&self, id: &str) -> Option<u64> {
+    pub fn fingerprint(&self, id: &str) -> Option<String> {
         let (key, mut bytes) = (self.0.iter().find(|key| key.id.as_str() == id)?, [0; 8]);
         key.cipher.encrypt(&fingerprint_nonce(), &[], &mut bytes).ok()?;
-        Some(u64::from_be_bytes(bytes))
+        Some(format!("{:016x}", u64::from_be_bytes(bytes)))
     }
 
     /// Returns the id of the key that encrypts.

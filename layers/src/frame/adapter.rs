@@ -1,6 +1,9 @@
 //! The adapter that stores values as frames.
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{Arc, atomic::AtomicBool},
+};
 
 use leasehold_core::{
     Backoff, BatchOptions, Body, Capabilities, Capability, Environment, GetOptions, GetResult, Key, Limits,
@@ -18,12 +21,13 @@ pub(crate) struct FramedAdapter<C> {
     pub(super) inner: Arc<dyn StorageAdapter>,
     /// The capabilities of the inner adapter.
     pub(super) inner_capabilities: Capabilities,
+    pub(super) is_announced: Arc<AtomicBool>,
 }
 
 impl<C: FrameCodec> FramedAdapter<C> {
     pub(crate) fn new(frame_codec: C, environment: Environment, inner: Arc<dyn StorageAdapter>) -> Self {
         let inner_capabilities = inner.capabilities();
-        Self { frame_codec, environment, inner, inner_capabilities }
+        Self { frame_codec, environment, inner, inner_capabilities, is_announced: Arc::default() }
     }
 
     /// Returns the size of the largest value whose frame fits into the inner adapter.

@@ -53,6 +53,11 @@ pub(crate) trait FrameCodec: Clone + fmt::Debug + Send + Sync + 'static {
     /// Returns the form that new values receive.
     fn frame(&self) -> Frame;
 
+    /// Returns the key that the layer reads before its first put, for the checks of the store.
+    fn announcement(&self) -> Option<Key> {
+        None
+    }
+
     /// Returns the base-2 logarithm of the chunk size for new frames.
     fn chunk_log2(&self) -> u8;
 

@@ -10,7 +10,7 @@ use futures_util::stream::TryStreamExt;
 use leasehold_coordination::SequenceRecord;
 use leasehold_core::{
     Bytes, Capability, Change, ErrorKind, Json, Result, Store,
-    safety::{Encoding, Frame, Identity, InternalFolder, SNAPSHOT_HISTORY},
+    safety::{Encoding, Frame, Identity, InternalFolder, LayerRecord, SNAPSHOT_HISTORY},
     versioned,
 };
 use serde::{Deserialize, Serialize};
@@ -55,6 +55,9 @@ pub(crate) struct Origin {
     /// The [last recovery](read_recovery) of a source whose record could not be written.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) recovery: Option<Checksum>,
+    /// The record of the layers of a source whose values were saved as they are stored.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) layers: LayerRecord,
     /// Whether release 0.1.1 has seen the source go back behind this snapshot.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) is_undone: bool,
@@ -337,7 +340,7 @@ async fn delete_if_written_below_layers(source: &Store) -> Result<()> {
     if !read(SOURCE, MAX_RECORD_BYTES).await.is_err_and(|error| error.kind() == ErrorKind::Corrupt) {
         return Ok(());
     }
-    let mut entries = source.list("").stream();
+    let mut entries = source.list("").all().stream();
     while let Some(entry) = entries.try_next().await? {
         if InternalFolder::of(&entry.key).is_none() && read(&entry.key, 1).await?.is_some() {
             return source.delete(SOURCE).await;

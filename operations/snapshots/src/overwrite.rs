@@ -86,7 +86,8 @@ impl Overwrite {
 ///
 /// A later value may be intact in a replica, or through other layers or keys.
 pub(crate) async fn is_same_write(store: &Store, saved: &SavedValue) -> Result<bool> {
-    let listed = store.list(saved.key.as_str()).stream().try_next().await?.filter(|it| it.key == saved.key);
+    let listed =
+        store.list(saved.key.as_str()).all().stream().try_next().await?.filter(|it| it.key == saved.key);
     if saved.stamp.is_some() && listed.is_some_and(|it| stamp(store, &it.metadata) == saved.stamp) {
         return Ok(true);
     }

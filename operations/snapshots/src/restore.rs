@@ -11,7 +11,7 @@ use leasehold_coordination::IdSkip;
 use leasehold_core::{
     BatchOptions, Body, BoxFuture, Bytes, Capability, Error, ErrorKind, Key, Operation, Precondition,
     PutOptions, Result, Store, pair_lists,
-    safety::{InternalFolder, UNFINISHED_RESTORE},
+    safety::{InternalFolder, LayerRecord, UNFINISHED_RESTORE},
 };
 use leasehold_log::backup::{LogKey, is_empty_archive};
 use parking_lot::Mutex;
@@ -147,6 +147,8 @@ impl Restore {
         };
         check_is_not_repository(&self.destination, &self.snapshot).await?;
         Box::pin(self.overwrite.restrict_times(&self.repository, &self.snapshot, &self.destination)).await?;
+        let layers = Box::pin(self.layers_for_empty_store()).await?;
+        Box::pin(layers.give_to(&self.destination, false)).await?;
         let is_marked = self.prefix.is_empty() && !self.is_dry_run && Box::pin(self.mark_if_new()).await?;
         // Raise the ids first, or a program that starts after an interrupted restore would allocate
         // ids that restored values use.
@@ -159,7 +161,7 @@ impl Restore {
             return records.map(|()| stats);
         }
         let stats = Mutex::new(stats);
-        let existing = self.destination.list(self.prefix.as_str()).stream();
+        let existing = self.destination.list(self.prefix.as_str()).all().stream();
         let values = pair_lists(self.saved_values(), existing)
             .try_filter_map(|(value, existing)| ready(Ok(value.map(|value| (value, existing.is_some())))));
         let restored = group(values, |(value, _)| value.size)
@@ -182,6 +184,7 @@ impl Restore {
             check_exists(&self.repository, &self.snapshot).await?;
             return Err(error);
         }
+        Box::pin(layers.give_to(&self.destination, true)).await?;
         self.destination.flush().await?;
         if is_marked {
             self.destination.delete(UNFINISHED_RESTORE).await?;
@@ -209,13 +212,23 @@ impl Restore {
         Err(Error::new(ErrorKind::Corrupt, message).with_store(&self.repository))
     }
 
+    /// Returns the saved record of the layers if the destination has no values, or else an empty
+    /// one.
+    async fn layers_for_empty_store(&self) -> Result<LayerRecord> {
+        let saved = self.snapshot.origin.as_ref().map(|origin| origin.layers.clone()).unwrap_or_default();
+        let is_empty = !self.is_dry_run
+            && !saved.namespaces.is_empty()
+            && self.destination.list("").stream().try_next().await?.is_none();
+        Ok(if is_empty { saved } else { LayerRecord::default() })
+    }
+
     /// Marks a destination that lacks most values, and would look whole after an interruption.
     ///
     /// A timer may have written to a new store. A full one stays usable if a restore is cancelled.
     /// Returns `true` if the destination has the marker, also from an earlier restore.
     async fn mark_if_new(&self) -> Result<bool> {
         let half = usize::try_from(self.snapshot.values / 2).unwrap_or(usize::MAX).max(1);
-        let entries = self.destination.list("").stream();
+        let entries = self.destination.list("").all().stream();
         let values = entries.try_filter(|entry| ready(KeyKind::of(&entry.key) == KeyKind::Value));
         if values.take(half).try_fold(0, |count, _| ready(Ok(count + 1))).await? == half {
             return SnapshotRepository::has_unfinished_restore(&self.destination).await;

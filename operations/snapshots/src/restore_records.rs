@@ -81,7 +81,8 @@ impl RecordRestore<'_> {
             .try_filter(|value| ready(KeyKind::of(&value.key) != KeyKind::ValueOrLock))
             .try_filter(|value| ready(!is_opaque_floor(&value.key, value.frame)))
             .try_filter(move |value| ready(is_record(&value.key) || is_trace(value)));
-        let stored = self.destination.list("").stream().try_filter(move |entry| ready(is_record(&entry.key)));
+        let stored =
+            self.destination.list("").all().stream().try_filter(move |entry| ready(is_record(&entry.key)));
         let records = group(pair_lists(saved.boxed(), stored.boxed()), |(saved, _)| {
             saved.as_ref().map_or(0, |saved| saved.size)
         });

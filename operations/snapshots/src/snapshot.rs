@@ -111,6 +111,14 @@ impl Snapshot {
         Some(self.frames.iter().filter_map(|frame| frame.key()).map(String::from).collect())
     }
 
+    /// Returns `true` if the snapshot has values, and neither the store nor the repository has
+    /// encrypted them.
+    pub fn is_plain_text(&self) -> bool {
+        let is_encrypted = self.encodings().is_some_and(|saved| saved.repository.encrypts())
+            || self.frames.iter().any(|frame| frame.changes_records());
+        !is_encrypted && (self.values > 0 || self.source_encoding().is_some_and(Encoding::encrypts))
+    }
+
     /// Returns `true` if all data of the snapshot was stored with the current key of `repository`.
     ///
     /// Returns `false` if the layers have changed since, or were not recorded.

@@ -97,13 +97,13 @@ pub(crate) async fn shows_partial_namespace(source: &Store, key: &str) -> Result
     let prefix = &key[..=name.len()];
     let is_inside =
         |entry: Entry| ready(entry.key.starts_with(prefix) || KeyKind::of(&entry.key) != KeyKind::Value);
-    source.list("").stream().try_all(is_inside).await
+    source.list("").all().stream().try_all(is_inside).await
 }
 
 /// Returns `true` if `member` is a store of a route, and all its stores are namespaces of `source`.
 async fn has_whole_route(source: &Store, member: &Membership) -> Result<bool> {
     let Some(mut missing) = member.stores_of_route() else { return Ok(false) };
-    let mut entries = source.list("").stream();
+    let mut entries = source.list("").all().stream();
     while let Some(Entry { key, .. }) = entries.try_next().await? {
         let Some(name) = Membership::namespace_of(&key) else { continue };
         // A store of a route can have its own layer `Encrypt`, which hides its record.
@@ -127,7 +127,7 @@ async fn is_only_repository(source: &Store) -> Result<bool> {
     if source.list(CATALOG).await?.is_empty() {
         return Ok(false);
     }
-    let mut entries = source.list("").stream();
+    let mut entries = source.list("").all().stream();
     while let Some(entry) = entries.try_next().await? {
         if matches!(KeyKind::of(&entry.key), KeyKind::Value | KeyKind::LogArchive) {
             return Ok(false);

@@ -52,7 +52,7 @@ impl Prune {
 /// Returns everything in a store, except its snapshots and ids.
 async fn values(store: &Store) -> Values {
     let mut values = Values::new();
-    for entry in store.list("").await.unwrap() {
+    for entry in store.list("").all().await.unwrap() {
         if !["_snapshots/", "_cluster/", "_leasehold/"].iter().any(|folder| entry.key.starts_with(folder)) {
             let object = store.get(&entry.key).await.unwrap().unwrap();
             let attributes = object.metadata.attributes.clone();
@@ -64,7 +64,7 @@ async fn values(store: &Store) -> Values {
 
 /// Copies all keys, as another program would.
 async fn copy(from: &Store, to: &Store) {
-    for entry in from.list("").await.unwrap() {
+    for entry in from.list("").all().await.unwrap() {
         to.put(&entry.key, from.get(&entry.key).await.unwrap().unwrap().body).await.unwrap();
     }
 }

@@ -69,7 +69,7 @@ impl SnapshotWriter {
     ) -> Result<()> {
         let last_key = index.last_key().cloned();
         // The list starts at the first key also after an interruption, to count all omitted names.
-        let entries = self.source.list("").count_omitted(&self.omitted).stream();
+        let entries = self.source.list("").all().count_omitted(&self.omitted).stream();
         let entries = entries.try_filter(move |entry| ready(Some(&entry.key) > last_key.as_ref()));
         let values = pair_lists(entries.boxed(), known)
             .filter_map(|pair| ready(self.interruption.defer(pair).transpose()))

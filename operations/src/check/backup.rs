@@ -61,6 +61,11 @@ impl Backup {
         self.newest_complete()?.started.checked_sub(MAX_CLOCK_DIFFERENCE)
     }
 
+    /// Returns `true` if the last snapshot has saved the values as plain text.
+    pub(super) fn has_plain_text(&self) -> bool {
+        self.snapshots.last().is_some_and(Snapshot::is_plain_text)
+    }
+
     /// Checks the newest snapshot. The store has `older` values for which [`must_contain`] holds.
     pub(super) async fn check(
         &self,

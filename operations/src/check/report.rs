@@ -79,6 +79,15 @@ impl CheckedPart {
         self.findings.push(Finding { health: Health::Problem, fact, detail: detail.into() });
     }
 
+    /// Reports that a store with a bare URL receives the values of an encrypted one as plain text.
+    pub(super) fn plain_text(&mut self, store: &leasehold_stack::Stack) {
+        self.warning(
+            format!("The values are encrypted, but {} has them as plain text", store.stores().join(", ")),
+            "replace that store with a new one whose stack file has the layer encrypt; to keep plain text, name it \
+             through a stack file without that layer",
+        );
+    }
+
     /// Reports something that may be a mistake.
     pub(super) fn warning(&mut self, fact: String, detail: impl Into<String>) {
         self.findings.push(Finding { health: Health::Warning, fact, detail: detail.into() });

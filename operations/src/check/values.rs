@@ -40,7 +40,7 @@ pub(super) async fn check(
     let (mut contents, mut ends) = (Contents::default(), OldestAndNewest::default());
     let (mut is_empty, mut members) = (true, Vec::new());
     let walk = async {
-        let entries = store.list("").count_omitted(&omitted).stream();
+        let entries = store.list("").all().count_omitted(&omitted).stream();
         let entries = entries.try_filter(|entry| ready(!is_below_layers(&entry.key))).map_ok(|entry| {
             visit(&entry);
             ends.add(&entry);
@@ -168,7 +168,7 @@ impl OldestAndNewest {
 
 /// Reads all values of a store that a trial has filled below its layers. Fails at the first error.
 pub(crate) async fn require_readable(cx: &Context, store: &Store) -> Result<()> {
-    let (count, entries) = (&AtomicU64::new(0), store.list("").stream());
+    let (count, entries) = (&AtomicU64::new(0), store.list("").all().stream());
     let entries = entries.try_filter(|entry| ready(!is_below_layers(&entry.key)));
     let reads = entries.try_for_each_concurrent(MAX_CONCURRENT_READS, |entry| async move {
         read(store, &entry.key).await.map(|_| _ = count.fetch_add(1, Relaxed))

@@ -26,7 +26,8 @@ impl Sequences {
     /// not read the raised records.
     pub(super) async fn find(store: &Store) -> Result<Self> {
         let mut namespaces = BTreeMap::from([(String::new(), Vec::new())]);
-        let (mut entries, mut foreign, mut first_encoded) = (store.list("").stream(), BTreeSet::new(), None);
+        let (mut entries, mut foreign, mut first_encoded) =
+            (store.list("").all().stream(), BTreeSet::new(), None);
         let mut sample = (!Encoding::of(store).encrypts()).then_some(Ok(()));
         while let Some(Entry { key, .. }) = entries.try_next().await? {
             if !matches!(sample, Some(Ok(()))) && InternalFolder::of(&key).is_none() {

@@ -23,7 +23,7 @@ pub(crate) struct FoundLogs {
 impl FoundLogs {
     /// Lists the keys of `store` that start with `prefix`.
     pub(crate) async fn list(store: &Store, prefix: &str) -> Result<Self> {
-        let (mut entries, mut found) = (store.list(prefix).stream(), Self::default());
+        let (mut entries, mut found) = (store.list(prefix).all().stream(), Self::default());
         while let Some(entry) = entries.try_next().await? {
             found.add(&entry.key);
         }

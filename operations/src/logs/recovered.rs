@@ -23,7 +23,7 @@ pub(crate) async fn cut_restored_logs(
     store: &Store,
     prefix: &str,
 ) -> Result<bool> {
-    let (mut entries, mut logs) = (stored.list("").stream(), BTreeSet::new());
+    let (mut entries, mut logs) = (stored.list("").all().stream(), BTreeSet::new());
     while let Some(entry) = entries.try_next().await? {
         logs.extend(LogKey::parse_unless_root(&entry.key).map(|(folder, _)| folder.to_owned()));
     }

@@ -43,7 +43,7 @@ struct Inventory {
 
 impl Inventory {
     async fn fill(&mut self, store: &Store, listed: &AtomicU64) -> Result<()> {
-        let mut entries = store.list("").stream();
+        let mut entries = store.list("").all().stream();
         while let Some(Entry { key, .. }) = entries.try_next().await? {
             self.logs.add(&key);
             self.with_sessions.extend(super::sessions::namespace_of(&key).map(str::to_owned));

@@ -6,7 +6,7 @@ use leasehold_core::{
     safety::{Identity, Kind},
 };
 use leasehold_memory::Memory;
-use leasehold_stack::{CopiedStores, Stack};
+use leasehold_stack::{CopiedStores, Stack, exposing_members, refuse_plain_text};
 use serde::Serialize;
 use serde_json::json;
 
@@ -15,8 +15,8 @@ use crate::{
     Context, Emit, Mode, Operation, Plan, Report, Summary,
     error::error_of_member,
     stores::{
-        destination::warn_of_plain_followers,
         open::{create_in_empty_directories, open_as_member},
+        roles::refuse_read_only,
         standing::{StoredRole, any_clone},
     },
 };
@@ -62,6 +62,7 @@ impl Operation for SetReplicas {
 
     async fn plan(self, cx: &Context) -> Result<ReplicasPlan> {
         let (stack, mut trial) = (Stack::from_url(&self.url)?, None);
+        refuse_read_only(cx, &stack)?;
         if let Some((_, primary)) = stack.members().first()
             && any_clone(primary).await.if_unknown(false)
         {
@@ -85,7 +86,9 @@ impl Operation for SetReplicas {
         {
             replicas.push(Replica { role, store: store.map(|store| store.to_string()), is_new });
         }
-        warn_of_plain_followers(cx, &stack);
+        if let Some(index) = exposing_members(&stack).into_iter().find(|index| change.is_new[index - 1]) {
+            return Err(refuse_plain_text(stack.members()[index].1));
+        }
         cx.note(&format!(
             "this changes the replicas of {}; restart all its programs and jobs with this stack file afterwards, \
              because they copy nothing to a replica that their file lacks",

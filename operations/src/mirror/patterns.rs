@@ -9,7 +9,10 @@ use super::{
     members::{open_members, with_stand_ins},
     sync::sync,
 };
-use crate::{Context, Emit, Mode, Operation, Plan, Report, Severity, Summary, text::keys};
+use crate::{
+    Context, Emit, Mode, Operation, Plan, Report, Severity, Summary, stores::roles::refuse_read_only,
+    text::keys,
+};
 
 /// The operation of `leasehold geo set-patterns`.
 #[derive(Debug, Default)]
@@ -42,6 +45,7 @@ impl Operation for SetPatterns {
 
     async fn plan(self, cx: &Context) -> Result<PatternsPlan> {
         let stack = Stack::from_url(&self.url)?;
+        refuse_read_only(cx, &stack)?;
         let stores = with_stand_ins(&open_members(cx, &stack, |_| false, cx.mode()).await?);
         check_job(&stack, Job::Move).await?;
         let Ok(CopiedStores::Geo(geo)) = stack.copied_stores(&stores) else {

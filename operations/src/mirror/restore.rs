@@ -2,8 +2,8 @@
 
 use futures_util::{TryStreamExt, future::join_all};
 use leasehold_composites::{Mirror, MirrorOptions, MirrorStats, RestorePlan, RestoreStats};
-use leasehold_core::{Error, Result, Store, async_trait, safety::Kind};
-use leasehold_stack::{CopiedStores, Stack};
+use leasehold_core::{Error, Result, Store, async_trait, safety::Kind, safety::LayerRecord};
+use leasehold_stack::{CopiedStores, Stack, decrypts};
 use serde_json::json;
 
 use super::{
@@ -20,6 +20,7 @@ use crate::{
     recovery::{adopt_recovered, note_outer_store, previous::check_is_lost},
     stores::{
         destination::{refuse_repeated_layer, warn_of_plain_text},
+        roles::refuse_read_only,
         standing::StoredRole,
         traces::uses_atomic,
     },
@@ -87,7 +88,7 @@ impl Operation for RestoreMirror {
             warn_of_writes_of_clone(cx, replica).await;
         }
         let encrypts = |url: &String| Stack::from_url(url).is_ok_and(|it| it.encrypts());
-        if !plan.stack.encrypts() && plan.request.replicas.iter().any(encrypts) {
+        if !decrypts(&plan.stack) && (plan.stack.encrypts() || plan.request.replicas.iter().any(encrypts)) {
             warn_of_plain_text(cx, "the new store");
         }
         if plan.stack.has_atomic() {
@@ -101,6 +102,9 @@ impl RestoreMirror {
     /// Opens the stores, and checks that the restore can start.
     async fn check(self, cx: &Context, mode: Mode) -> Result<MirrorRestorePlan> {
         let stack = Stack::from_url(&self.url)?;
+        if !self.read_only {
+            refuse_read_only(cx, &stack)?;
+        }
         let opened = self.open(cx, &stack, mode).await?;
         let (members, has_stand_in) = (with_stand_ins(&opened), opened.iter().any(Option::is_none));
         let mirror = match self.replicas.is_empty() {
@@ -213,6 +217,9 @@ impl Plan for MirrorRestorePlan {
             Progress::Text(format!("restored {} of {}", restore.progress().restored, values(restore.values)))
         };
         report.stats = cx.track(run, progress).await?;
+        for replica in &self.members[1..] {
+            LayerRecord::copy(replica, &self.members[0]).await?;
+        }
         let result = match request.read_only {
             true => self.finish_trial(cx, raised, &mut report).await,
             false => self.finish_takeover(cx, raised, &mut report).await,

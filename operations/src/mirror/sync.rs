@@ -14,7 +14,10 @@ use crate::{
     explain,
     ids::SkipIds,
     recovery::adopt_recovered,
-    stores::{roles::check_still_in_use, shape::inner_first},
+    stores::{
+        roles::{check_still_in_use, refuse_read_only},
+        shape::inner_first,
+    },
     text::{count, keys},
 };
 
@@ -44,6 +47,14 @@ impl Operation for SyncMirrors {
     type Plan = SyncPlan;
 
     async fn plan(self, cx: &Context) -> Result<SyncPlan> {
+        refuse_read_only(cx, &Stack::from_url(&self.url)?)?;
+        self.open(cx).await
+    }
+}
+
+impl SyncMirrors {
+    /// Returns the plan, also for a stack that only a comparison may use.
+    pub(super) async fn open(self, cx: &Context) -> Result<SyncPlan> {
         let (stack, opened) = open_mirrors(cx, &self.url).await?;
         let mut options = MirrorOptions::default();
         if self.accept_older_home {
@@ -112,6 +123,7 @@ pub async fn confirm_writes(cx: &Context, url: &str, unchanged: u64) -> Result<(
 
 /// Syncs all mirrors of `stack`. Fails if a replica lacks a key afterwards.
 pub(crate) async fn sync_mirrors(cx: &Context, stack: &Stack) -> Result<()> {
+    refuse_read_only(cx, stack)?;
     for mirror in &stack.open_existing().await?.mirrors {
         let stats = sync(cx, mirror, MirrorOptions::default().keep_trash()).await?;
         if let Some(problem) = sync_problems(&stats).pop() {

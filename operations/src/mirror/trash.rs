@@ -27,6 +27,7 @@ use crate::{
         found::FoundLogs,
         recovered::{cut_new_gaps, find_whole_logs},
     },
+    stores::roles::refuse_read_only,
     text::{count, rfc3339, values},
 };
 
@@ -71,6 +72,7 @@ impl Operation for RecoverTrash {
 
     async fn plan(self, cx: &Context) -> Result<TrashPlan> {
         let (stack, OpenStack { store, mirrors, .. }) = open_mirrors(cx, &self.url).await?;
+        refuse_read_only(cx, &stack)?;
         let mut chosen = Vec::new();
         for mirror in mirrors {
             chosen.extend(self.choose(&mirror).await?.into_iter().map(|value| (mirror.clone(), value)));

@@ -31,7 +31,8 @@ impl Operation for VerifyMirrors {
     type Plan = ComparisonPlan;
 
     async fn plan(self, cx: &Context) -> Result<ComparisonPlan> {
-        Ok(ComparisonPlan { sync: self.sync.plan(cx).await?, contents: self.contents, heal: self.heal })
+        let sync = if self.heal { self.sync.plan(cx).await? } else { self.sync.open(cx).await? };
+        Ok(ComparisonPlan { sync, contents: self.contents, heal: self.heal })
     }
 }
 

@@ -26,7 +26,7 @@ pub(crate) struct References {
 
 impl References {
     pub(crate) async fn find(cx: &Context, store: &Store) -> Result<Self> {
-        let (mut entries, mut found) = (store.list("").stream(), FoundLogs::default());
+        let (mut entries, mut found) = (store.list("").all().stream(), FoundLogs::default());
         let mut records = Self::default();
         while let Some(Entry { key, .. }) = entries.try_next().await? {
             found.add(&key);

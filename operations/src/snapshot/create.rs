@@ -10,7 +10,7 @@ use leasehold_core::{
     store_url::StoreUrl,
 };
 use leasehold_snapshots::{CreateSnapshot, Snapshot, SnapshotProgress, SnapshotRepository};
-use leasehold_stack::{Level, OpenStack, Stack};
+use leasehold_stack::{Level, OpenStack, Stack, exposes, refuse_plain_text};
 
 use super::{
     place::check_not_inside,
@@ -22,7 +22,7 @@ use crate::{
     logs::addresses::opener,
     node_name,
     stores::{
-        destination::{try_merge_regions, warn_of_plain_text},
+        destination::try_merge_regions,
         open::{open_existing, shared_stack},
         roles::{check_hidden_keys, check_still_in_use, refuse_uncombined},
         shape::has_server,
@@ -78,10 +78,12 @@ impl Operation for Save {
                  through the stack file of the server",
             );
         }
-        if stack.encrypts() && !repository_stack.encrypts() {
-            warn_of_plain_text(cx, &repository.to_string());
-        }
         let repository = SnapshotRepository::new(repository)?;
+        let name = self.name.clone().unwrap_or_else(|| name_of(&stack, &source.store));
+        // A refusal would stop the backups that an earlier release has started.
+        if exposes(&stack, &repository_stack) && !has_plain_values(&repository, &source.store, &name).await? {
+            return Err(refuse_plain_text(&repository_stack));
+        }
         let full = self.full || may_lack_cold_data(&repository_stack).await?;
         Ok(SavePlan { request: Self { full, ..self }, stack, source, repository })
     }
@@ -177,6 +179,14 @@ impl Report for Snapshot {
         let (saved, all, new) = (values(self.values), size(self.bytes), size(self.new_bytes));
         Summary::new(snapshot_json(self)).line(format!("{}  {saved}, {all}, of which {new} are new", self.id))
     }
+}
+
+/// Returns `true` if `repository` has a snapshot of `source`, or of its `name`, in plain text.
+async fn has_plain_values(repository: &SnapshotRepository, source: &Store, name: &str) -> Result<bool> {
+    let all = repository.series().await?;
+    let own = all.of_store(source, Some(name)).await?;
+    let named = all.snapshots().iter().filter(|snapshot| snapshot.source == name);
+    Ok(own.snapshots().iter().chain(named).any(Snapshot::is_plain_text))
 }
 
 /// Warns if `stores` have values that a backup lacks, because no read returns them.

@@ -8,7 +8,7 @@ use leasehold_core::{
 use leasehold_memory::Memory;
 use leasehold_stack::{Stack, merge_regions, open_stand_in};
 
-use super::{open::open_or_create, paths::check_new_paths, roles::refuse_uncombined, shape::has_followers};
+use super::{open::open_or_create, paths::check_new_paths, roles::refuse_uncombined};
 use crate::Context;
 
 /// Opens a store, and creates it if it is missing. A dry run receives an empty store instead.
@@ -31,6 +31,18 @@ pub async fn open_destination(cx: &Context, url: &str) -> Result<Store> {
     }
 }
 
+/// Works like [`open_destination`], but never creates a store.
+pub async fn open_existing_destination(cx: &Context, stack: &Stack) -> Result<Store> {
+    let stack = stack.clone().without_replica_reads();
+    if cx.is_dry_run() {
+        refuse_uncombined(&stack).await?;
+        return Ok(stack.open().await?.store);
+    }
+    let store = cx.register(stack.open().await?).store;
+    try_merge_regions(cx, &stack).await;
+    Ok(store)
+}
+
 /// Merges the multi-primary keys. Only warns of a failure, because a job may be unable to write.
 pub(crate) async fn try_merge_regions(cx: &Context, stack: &Stack) {
     if let Err(error) = merge_regions(stack).await {
@@ -49,7 +61,7 @@ pub(crate) async fn refuse_repeated_layer(source: &Store, new: &Stack) -> Result
         let found = Frame::find_in_first(usize::MAX, source, |frame| layers.has(frame)).await?;
         repeated = found.map(|(_, layer)| layer.to_string());
     }
-    if !prefix.is_empty() && source.list(&prefix).stream().try_next().await?.is_some() {
+    if !prefix.is_empty() && source.list(&prefix).all().stream().try_next().await?.is_some() {
         repeated = Some("namespace".to_owned());
     }
     let Some(layer) = repeated else { return Ok(()) };
@@ -62,21 +74,4 @@ pub(crate) async fn refuse_repeated_layer(source: &Store, new: &Stack) -> Result
 /// Warns that encrypted values are written to `destination` without encryption.
 pub fn warn_of_plain_text(cx: &Context, destination: &str) {
     cx.warn(&format!("the values are encrypted, but are written to {destination} as plain text"));
-}
-
-/// Warns of each replica or cold store that lacks the layer `encrypt` of the store that it follows.
-pub fn warn_of_plain_followers(cx: &Context, stack: &Stack) {
-    if let [(_, first), followers @ ..] = &stack.members()[..]
-        && has_followers(stack)
-        && first.encrypts()
-        && !stack.has_own_encryption()
-    {
-        for (_, plain) in followers.iter().filter(|(_, follower)| !follower.encrypts()) {
-            cx.warn(&format!(
-                "the values are encrypted, but are written to {} as plain text; to keep them encrypted, \
-                 give it a stack file with the layer encrypt",
-                plain.stores().join(", ")
-            ));
-        }
-    }
 }

@@ -31,9 +31,6 @@ pub fn shared_stack(url: &str) -> Result<Stack> {
 }
 
 /// Opens an existing store.
-///
-/// Only `init` and commands that write values create a store. With a mistyped path or a missing
-/// mount, a read would otherwise return nothing, and each machine would have its own locks.
 pub async fn open_existing(cx: &Context, url: &str) -> Result<Store> {
     Ok(cx.register(Stack::from_url(url)?.open_existing().await?).store)
 }
@@ -43,7 +40,7 @@ pub async fn open_as_member(cx: &Context, stack: &Stack) -> Result<Store> {
     Ok(cx.register(stack.open_as_member().await?).store)
 }
 
-/// Opens a store that receives values. Creates a missing one, and says so.
+/// Opens the store that a job fills. Creates a missing one, and says so.
 ///
 /// # Errors
 /// Refuses a directory that contains other files: the keys of values could be their names.
@@ -89,7 +86,7 @@ pub async fn create_store(cx: &Context, stack: &Stack) -> Result<Store> {
 /// Reads the first page of a list, because opening a bucket sends no request.
 pub async fn probe(opened: Result<OpenStack>) -> Result<Store> {
     let store = opened?.store;
-    store.list("").stream().next().await.transpose()?;
+    store.list("").all().stream().next().await.transpose()?;
     Ok(store)
 }
 

@@ -30,6 +30,17 @@ pub(crate) async fn refuse_member(stack: &Stack) -> Result<()> {
     Err(Error::invalid_input(format!("{} is {problem}", role.store)))
 }
 
+/// Refuses a job that moves or deletes values below the layer `read-only`, which would not stop it.
+pub fn refuse_read_only(cx: &Context, stack: &Stack) -> Result<()> {
+    let is_bypassed = |inner: &&Stack| inner.is_read_only() && !inner.members().is_empty();
+    if cx.is_dry_run() || !stack.is_read_only() && !inner_first(stack).iter().any(is_bypassed) {
+        return Ok(());
+    }
+    Err(Error::invalid_input(
+        "the stack file has the layer read-only, so nothing was changed; use that of the writers, or --dry-run",
+    ))
+}
+
 /// Refuses to call a move of `old` complete, if programs may have used that store again.
 pub(crate) async fn refuse_released(old: &Store) -> Result<()> {
     if !StoredRole::read_outermost(old).await.is(|it| *it.role() == Role::Released).if_unknown(false) {

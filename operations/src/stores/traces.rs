@@ -25,7 +25,7 @@ pub(crate) fn is_trace_of_job(key: &Key) -> bool {
 
 /// Returns `true` if `store` has a key that a program has written. A mistyped prefix has none.
 pub(crate) async fn is_used(store: &Store) -> Result<bool> {
-    store.list("").stream().try_any(|entry| ready(!is_trace_of_job(&entry.key))).await
+    store.list("").all().stream().try_any(|entry| ready(!is_trace_of_job(&entry.key))).await
 }
 
 /// Returns `true` if `store` is known to be used through `Atomic`. It only decides about messages.

@@ -1,8 +1,8 @@
 //! Repairs, recovers and moves a hot store.
 
 use leasehold_composites::{TierChange, TierChangeReport};
-use leasehold_core::{Error, Key, Result, Store, async_trait, safety::Kind};
-use leasehold_stack::{OpenStack, Stack};
+use leasehold_core::{Error, Key, Result, Store, async_trait, safety::Kind, safety::LayerRecord};
+use leasehold_stack::{OpenStack, Stack, exposes, exposing_members, refuse_plain_text};
 use serde_json::json;
 
 use super::pair::{Pair, open_tier};
@@ -16,6 +16,7 @@ use crate::{
     recovery::{adopt_recovered, note_outer_store, previous::check_is_lost},
     stores::{
         destination::{refuse_repeated_layer, warn_of_plain_text},
+        roles::refuse_read_only,
         standing::is_member,
     },
     text::{count, keys, size, values},
@@ -71,6 +72,7 @@ impl Operation for RepairTier {
 
     async fn plan(self, cx: &Context) -> Result<TierChangePlan> {
         let stack = Stack::from_url(&self.url)?;
+        refuse_read_only(cx, &stack)?;
         let pair = Pair::open(members(&stack)?, [false, false]).await?;
         Goal::Repair.plan(cx, stack, pair).await
     }
@@ -81,10 +83,13 @@ impl Operation for MoveTier {
     type Plan = TierChangePlan;
 
     async fn plan(self, cx: &Context) -> Result<TierChangePlan> {
-        let old =
-            open_tier(&Stack::from_url(&self.from)?, false).await?.expect("a missing store is an error");
-        let stack = Stack::from_url(&self.url)?;
+        let (from, stack) = (Stack::from_url(&self.from)?, Stack::from_url(&self.url)?);
+        let old = open_tier(&from, false).await?.expect("a missing store is an error");
+        refuse_read_only(cx, &stack)?;
         let pair = Pair::open(members(&stack)?, [true, false]).await?;
+        if exposes(&from, &pair.hot.0) && !stack.has_own_encryption() {
+            return Err(refuse_plain_text(&pair.hot.0));
+        }
         Goal::MoveFrom(old.store).plan(cx, stack, pair).await
     }
 }
@@ -98,7 +103,13 @@ impl Operation for RecoverTier {
             (Stack::from_url(&self.url)?, self.cold.as_deref().map(Stack::from_url).transpose()?);
         let members = cold.as_ref().map_or_else(|| members(&stack), |cold| Ok([&stack, cold]))?;
         let pair = Pair::open(members, [true, self.cold_is_lost]).await?;
+        if self.cold_is_lost && !exposing_members(&stack).is_empty() {
+            return Err(refuse_plain_text(&pair.cold.0));
+        }
         let (read_only, force) = (self.read_only || cold.is_some(), self.force);
+        if !read_only {
+            refuse_read_only(cx, &stack)?;
+        }
         let goal = Goal::Recover(Self { read_only, ..self });
         if !read_only
             && !force
@@ -167,8 +178,10 @@ impl Plan for TierChangePlan {
             let change = goal.change(&pair);
             report =
                 cx.track(change.apply(), || Progress::Text(describe(&change.progress()).join(", "))).await?;
-            if let Goal::MoveFrom(_) = goal {
-                adopt_all_blocks(cx, &stack.open_as_member().await?.store).await?;
+            if let Goal::MoveFrom(old) = &goal {
+                let store = stack.open_as_member().await?.store;
+                LayerRecord::copy(old, &pair.hot.0.open_as_member().await?.store).await?;
+                adopt_all_blocks(cx, &store).await?;
             }
         }
         let (result, keeps_hot_values) = (require_cold_values(&report), report.unchanged > 0);

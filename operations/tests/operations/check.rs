@@ -85,7 +85,7 @@ fn check_warns_of_a_missing_layer() {
 fn check_finds_hidden_keys_of_a_route() {
     let (site, app) = setup(ROUTE, &[]);
     app.put("a", "1").put("b", "2").check().passes();
-    site.at("data").put("a", "hidden");
+    site.at("data").put_unchecked("a", "hidden");
     app.check().warns("stores", "route hides keys");
 }
 

@@ -18,6 +18,7 @@ mod maintain;
 mod migrate;
 mod mirror;
 mod partitions;
+mod read_only;
 mod rekey;
 mod routes;
 mod service;

@@ -151,12 +151,13 @@ fn migration_can_be_cancelled_after_a_snapshot() {
 #[test]
 fn member_in_a_migrated_store_accepts_no_writes() {
     for store in [
-        "{ home = <inner.toml>, copies = [<replica>] }",
+        "{ home = <inner.toml>, copies = [<plain.toml>] }",
         "[{ keys = 'a', url = <inner.toml> }, { url = <rest> }]",
     ] {
         for layer in ["", ENCRYPT] {
             let (site, app) = setup(store, &[]);
             site.stack("inner.toml", SINGLE, &[layer, NAMESPACE]);
+            site.stack("plain.toml", "<replica>", &[]);
             app.put("a", "1").maintain().succeeds();
             site.at("data").migrate("new").succeeds();
             for error in [

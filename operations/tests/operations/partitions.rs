@@ -15,8 +15,8 @@ fn first_move_of_partitions_needs_all_namespaces() {
 fn key_in_the_wrong_partition_fails_a_copy() {
     let (site, app) = setup(PARTITIONS, &[]);
     app.put("a", "1");
-    site.at("data").put("stray", "1");
-    site.at("other").put("stray", "1");
+    site.at("data").put_unchecked("stray", "1");
+    site.at("other").put_unchecked("stray", "1");
     app.save("backup").fails().mentions("hides keys");
     app.migrate("new").fails().mentions("hides keys");
 }

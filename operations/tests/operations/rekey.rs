@@ -91,7 +91,8 @@ fn wrong_key_file_rewrites_nothing() {
     rotated.put("new", "1");
     site.copy("key3", "key2");
     rotated.rekey(&[]).is_refused("does not decrypt");
-    // The wrong key can read the value that it has written.
+    // Without the record of the layers, the wrong key writes a value that it can read.
+    site.remove("data/_leasehold%/frames");
     rotated.put("a", "1").rekey(&[]).is_refused("such as \"new\"");
     assert_eq!(app.get("old"), "1");
 }

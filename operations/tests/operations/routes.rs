@@ -93,7 +93,7 @@ fn nested_route_is_not_joined() {
 fn copies_of_a_route_with_hidden_keys_fail() {
     let (site, app) = setup(ROUTE, &[]);
     app.put("b", "1");
-    site.at("data").put("a", "1");
+    site.at("data").put_unchecked("a", "1");
     app.save("backup").fails().mentions("hides keys");
     Save { skip_foreign: true, ..app.save("backup") }.succeeds().mentions("hides keys");
     app.migrate("new").fails().mentions("hides keys");

@@ -131,3 +131,28 @@ fn value_that_was_copied_over_its_stub_is_returned() {
     site.copy("data/.", "clone");
     assert_eq!(copy.get("a"), "new");
 }
+
+#[test]
+fn emptied_stub_is_damaged_and_keeps_its_cold_value() {
+    let (site, app) = setup(EAGER_TIERS, &[]);
+    app.put("a", &large()).put("empty", "").run_tiers().succeeds();
+    Damage::Truncate(0).apply(&[site.path("data/a")]);
+    let errors = app.with(async |store| {
+        let range = store.get("a").range(5..9).await.err();
+        Ok([
+            store.get("a").await.err(),
+            range,
+            store.head("a").await.err(),
+            store.increment("a", 1).await.err(),
+        ])
+    });
+    assert_eq!(errors.map(|error| error.map(|error| error.kind())), [Some(ErrorKind::Corrupt); 4]);
+    let stats = app.run_tiers().fails().report().stats;
+    assert_eq!((stats.damaged, stats.swept), (1, 0));
+    app.save("backup").fails();
+    site.at("data").detach().is_refused("are in the cold store");
+
+    leasehold_operations::tier::change::RepairTier { url: app.url() }.succeeds();
+    app.run_tiers().succeeds();
+    assert_eq!([app.get("a"), app.get("empty")], [large(), String::new()]);
+}

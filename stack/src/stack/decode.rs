@@ -30,7 +30,7 @@ impl Stack {
         let store = self.add_changing_layers(below).await?;
         // A namespace gives the value another key.
         let outside = || Error::invalid_input(format!("{key:?} is in another namespace; use its stack file"));
-        let entry = store.list("").stream().try_next().await?.ok_or_else(outside)?;
+        let entry = store.list("").all().stream().try_next().await?.ok_or_else(outside)?;
         Ok(store.get(&entry.key).await?.ok_or_else(outside)?.body)
     }
 

@@ -23,7 +23,7 @@ pub async fn keys_hidden_by_routes(stack: &Stack) -> Result<Vec<(Store, Key)>> {
         // Several entries can name one store.
         let names: Vec<_> = stores.iter().map(Store::to_string).collect();
         for (store, name) in stores.iter().zip(&names) {
-            let mut listed = store.list("").stream();
+            let mut listed = store.list("").all().stream();
             while let Some(entry) = listed.try_next().await? {
                 let owner = owners.get(&entry.key).copied().unwrap_or(stores.len() - 1);
                 if names[owner] != *name && has_one_owner(&entry.key) {

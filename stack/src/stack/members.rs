@@ -96,6 +96,16 @@ impl Stack {
     }
 }
 
+/// Works like [`Stack::open_as_member`], but refuses values that lack a frame which the store
+/// requires.
+///
+/// # Errors
+/// The errors of [`Stack::open`].
+pub async fn open_to_serve(stack: &Stack) -> Result<OpenStack> {
+    let opened = stack.build().await?.open_without_role(IfMissing::Fail, true).await;
+    opened.map_err(|error| stack.advise_creation(error))
+}
+
 /// Returns the underlying stores, without an old store that was deleted after its migration.
 pub async fn members_in_use(stack: &Stack) -> Vec<&Stack> {
     let members = stack.source.members();

@@ -313,6 +313,12 @@ impl CopiedSource {
         matches!(self.kind, Kind::Mirror { wait_for_copies: 1.., .. })
     }
 
+    /// Returns the index of the primary of a mirror, or of the region of this process.
+    pub(super) fn own_index(&self) -> usize {
+        let Kind::Geo { region, .. } = &self.kind else { return 0 };
+        self.members.iter().position(|(name, _)| name == region).unwrap_or(0)
+    }
+
     /// Returns `true` for regions, and `false` for a mirror.
     pub(super) fn has_regions(&self) -> bool {
         matches!(self.kind, Kind::Geo { .. })

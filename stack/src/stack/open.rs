@@ -1,6 +1,6 @@
 //! Opens the stores of a stack and adds the layers.
 
-use std::mem;
+use std::{mem, sync::Arc};
 
 use leasehold_composites::{Migration, Partitioned, Route, Tiered};
 use leasehold_core::{BoxFuture, Capabilities, Capability, Error, ErrorKind, Result, Store};
@@ -12,10 +12,11 @@ use super::{
     dry_run::divert_records,
     error::{at_line, in_file, redact_keys},
     members::open_members,
+    plain_text::check_new_members,
     settings::LayerSettings,
     source::{Source, TieredSource},
 };
-use crate::url::{IfMissing, RoleChecks};
+use crate::url::{FrameGuard, IfMissing, OwnLayers, RoleChecks};
 
 /// The layers that change the key or the content of what is stored.
 pub(super) const CHANGING_LAYERS: [&str; 4] = ["compress", "encrypt", "namespace", "verify"];
@@ -34,9 +35,14 @@ pub(super) struct BuiltStack<'a> {
 #[derive(Default)]
 struct BuiltLayers {
     named: Vec<(&'static str, AddLayer)>,
+    own: OwnLayers,
 }
 
 impl BuiltLayers {
+    fn has_frames(&self) -> bool {
+        !self.own.frames.layers.is_empty()
+    }
+
     /// Lets the namespaces of `stack` follow the roles that were recorded through the layers below
     /// them, and those of the namespaces around them.
     fn with_checks_below_namespaces(mut self, stack: &Stack, checks: &RoleChecks) -> Self {
@@ -79,6 +85,7 @@ impl Stack {
                 let layer = settings.build().await.map_err(with_line)?;
                 layers.named.push((settings.name(), layer));
             }
+            layers.own = self.own_layers()?;
             Ok(BuiltStack { stack: self, members, layers })
         })
     }
@@ -87,11 +94,25 @@ impl Stack {
 impl<'a> BuiltStack<'a> {
     /// Opens the stack as part of a combined store.
     pub(super) fn open(self, if_missing: IfMissing) -> BoxFuture<'a, Result<OpenStack>> {
+        self.open_without_role(if_missing, false)
+    }
+
+    /// Works like [`open`](Self::open). With `checks_puts`, values need the recorded frames.
+    pub(super) fn open_without_role(
+        self,
+        if_missing: IfMissing,
+        checks_puts: bool,
+    ) -> BoxFuture<'a, Result<OpenStack>> {
         Box::pin(async move {
-            let mut source = open_source(self.stack, self.members, if_missing).await?;
+            let (mut source, holder) = open_source(self.stack, self.members, if_missing).await?;
             if let Source::Url(url) = &self.stack.source {
                 source.store = without_announcement(url, source.store);
             }
+            if !self.stack.is_in_memory() && (checks_puts || holder.is_some() || self.layers.has_frames()) {
+                source.guard_frames(holder, &self.layers, checks_puts);
+            }
+            // The guards are below that layer.
+            source.guards.retain(|_| !self.stack.is_read_only());
             Ok(source.add_layers_of_member(self.stack, self.layers))
         })
     }
@@ -102,11 +123,11 @@ impl<'a> BuiltStack<'a> {
             if self.stack.is_in_memory() {
                 return self.open(if_missing).await;
             }
-            let checks = RoleChecks::new(!self.members.is_empty());
             // If the whole stack is an underlying store, its record was written through these
             // layers.
             let changes_records = self.layers.named.iter().any(|(name, _)| CHANGING_LAYERS.contains(name));
-            let mut stack = open_source(self.stack, self.members, if_missing).await?;
+            let (mut stack, holder) = open_source(self.stack, self.members, if_missing).await?;
+            let checks = RoleChecks::new(holder.is_some(), stack.guard_frames(holder, &self.layers, true));
             stack.store = checks.add_to(stack.store);
             let mut stack = stack.add_layers(self.layers.with_checks_below_namespaces(self.stack, &checks));
             if changes_records {
@@ -123,22 +144,36 @@ impl<'a> BuiltStack<'a> {
 
     /// Works like [`over`](Self::over), with the checks of [`open`](Self::open).
     pub(super) fn over_member(self, store: Store) -> OpenStack {
-        OpenStack::single(store).add_layers_of_member(self.stack, self.layers)
+        let mut source = OpenStack::single(store);
+        if self.layers.has_frames() {
+            source.guard_frames(None, &self.layers, false);
+        }
+        source.add_layers_of_member(self.stack, self.layers)
     }
 }
 
 /// Opens the store below the layers of `stack`.
+///
+/// For a combined store, it also returns the underlying store that has the record of the layers.
 async fn open_source(
     stack: &Stack,
     members: Vec<BuiltStack<'_>>,
     if_missing: IfMissing,
-) -> Result<OpenStack> {
+) -> Result<(OpenStack, Option<Store>)> {
     let members = open_members(stack, members, if_missing).await?;
     let failure = members.iter().find_map(|(_, member)| member.failed_members.first().cloned());
+    let holder = match &stack.source {
+        // The other stores of these come and go.
+        Source::Route(_) | Source::Migration(_) => members.last(),
+        // Another region can be far away, or down.
+        Source::Copied(source) => members.get(source.own_index()),
+        _ => members.first(),
+    };
+    let holder = holder.map(|(_, member)| member.store.clone());
     match (combine_members(stack, members, if_missing).await, failure) {
         // The capabilities of a failed store are only assumed.
         (Err(error), Some(failure)) if matches!(error.kind(), ErrorKind::Unsupported(_)) => Err(failure),
-        (opened, _) => opened,
+        (opened, _) => Ok((opened?, holder)),
     }
 }
 
@@ -148,6 +183,7 @@ async fn combine_members(
     if_missing: IfMissing,
 ) -> Result<OpenStack> {
     let stores: Vec<_> = members.iter().map(|(_, member)| member.store.clone()).collect();
+    Box::pin(check_new_members(stack, &stores)).await?;
     let parts = parts(&stack.source, &members);
     let opened = match &stack.source {
         Source::Url(url) => {
@@ -246,6 +282,7 @@ fn combine(name: &str, store: Store, members: Vec<(String, OpenStack)>) -> OpenS
         combined.mirrors.extend(stack.mirrors);
         combined.partitioned.extend(stack.partitioned);
         combined.failed_members.extend(stack.failed_members);
+        combined.guards.extend(stack.guards.into_iter().filter(|guard| guard.has_layers()));
     }
     combined.levels.push(level);
     combined
@@ -261,12 +298,26 @@ impl OpenStack {
             partitioned: Vec::new(),
             failed_members: Vec::new(),
             parts: Vec::new(),
+            guards: Vec::new(),
         }
     }
 
     fn single(store: Store) -> Self {
         let levels = vec![Level::new(store.to_string(), &store, [])];
         Self::new(store, levels)
+    }
+
+    /// Puts a [`FrameGuard`] on the store, which has no layers yet.
+    fn guard_frames(
+        &mut self,
+        holder: Option<Store>,
+        layers: &BuiltLayers,
+        checks_puts: bool,
+    ) -> Arc<FrameGuard> {
+        let guard = FrameGuard::new(&self.store, holder, layers.own.clone(), checks_puts);
+        self.store = guard.guarded();
+        self.guards.push(guard.clone());
+        guard
     }
 
     /// Adds the `layers` of `stack`. A combined store cannot see the role around a namespace.

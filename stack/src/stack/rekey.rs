@@ -18,7 +18,7 @@ use leasehold_core::{
 };
 
 use self::level::EncryptedLevel;
-use super::{Job, Stack, check_job, merge_regions, settings::LayerSettings, source::Source};
+use super::{Job, Stack, check_job, merge_regions, record_layers, settings::LayerSettings, source::Source};
 
 /// The result of [`Stack::rekey`].
 #[derive(Debug, Default)]
@@ -110,7 +110,7 @@ impl Stack {
         }
         let store = self.clone().without_writes().open_as_member().await?.store;
         let entries =
-            store.list("").stream().try_filter(|entry| ready(InternalFolder::of(&entry.key).is_none()));
+            store.list("").all().stream().try_filter(|entry| ready(InternalFolder::of(&entry.key).is_none()));
         let (mut values, mut uses) = (scan::encrypted_values(&store, entries.boxed(), checked), Uses::new());
         while let Some(value) = values.next().await {
             match value {
@@ -168,7 +168,7 @@ impl Stack {
             && !self.has_atomic()
             && member.unfinished_command().is_none()
             && member.has_all_of(&Prefix::new(prefix.as_str())?)
-            && store.list(prefix).stream().try_next().await?.is_some())
+            && store.list(prefix).all().stream().try_next().await?.is_some())
     }
 
     /// Returns the roles that the store has below the layers of this stack, and above them.
@@ -220,6 +220,10 @@ pub async fn rekey_among(
         let rewriter = level.rewriter(is_dry_run, checked).await?;
         Box::pin(rewriter.check_current_key()).await?;
         rewriters.push(rewriter);
+    }
+    if !is_dry_run && !stack.is_read_only() {
+        // No program may have written with the new key yet.
+        Box::pin(record_layers(&stack.open_as_member().await?, false)).await?;
     }
     for rewriter in rewriters {
         Box::pin(rewriter.run(&mut report)).await?;

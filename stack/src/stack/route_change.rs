@@ -143,7 +143,7 @@ pub async fn check_has_all_keys(stack: &Stack) -> Result<()> {
     let Ok(below) = stack.below_all_layers().without_writes().open_as_member().await else {
         return Ok(());
     };
-    let (prefix, mut entries) = (stack.key_prefix(), below.store.list("").stream());
+    let (prefix, mut entries) = (stack.key_prefix(), below.store.list("").all().stream());
     while let Some(Entry { key, .. }) = entries.try_next().await? {
         if !key.starts_with(&prefix) && InternalFolder::at_root(&key).is_none() {
             return Err(Error::invalid_input(format!(

@@ -31,7 +31,7 @@ impl Conversion {
 
     /// Converts the values whose keys start with `prefix`.
     pub(super) async fn run(self, prefix: &str, mut holders: Holders) -> Result<UpgradeReport> {
-        let keys = || self.store.list(prefix).stream().map_ok(|entry| entry.key);
+        let keys = || self.store.list(prefix).all().stream().map_ok(|entry| entry.key);
         let has_tokens = |key: &Key| Kind::of(key).has_tokens();
         let leases: Vec<Key> =
             keys().try_filter(|key| std::future::ready(has_tokens(key))).try_collect().await?;

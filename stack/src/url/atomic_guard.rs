@@ -14,7 +14,7 @@ use std::{
 use futures_util::future::join;
 use leasehold_core::{
     Change, Error, ErrorKind, Key, Result, Store,
-    safety::{Announcement, InternalFolder},
+    safety::{Announcement, InternalFolder, is_out_of_reach},
     versioned,
 };
 use leasehold_formats::{
@@ -63,7 +63,20 @@ impl AtomicGuard {
         if is_plain(key) {
             return Ok(());
         }
-        let marked = self.marked().await?;
+        self.check_against(self.marked().await?, key).await
+    }
+
+    /// Works like [`check`](Self::check) for a value that starts like a header of the layer.
+    ///
+    /// The first write through the layer may be later than the first call of this handle.
+    pub(super) async fn check_again(&self, key: &str) -> Result<()> {
+        if is_plain(key) || self.allowed.read().expect(NOT_POISONED).iter().any(|it| key.starts_with(it)) {
+            return Ok(());
+        }
+        self.check_against(&self.read().await?, key).await
+    }
+
+    async fn check_against(&self, marked: &Prefixes, key: &str) -> Result<()> {
         while let Some(prefix) = self.owner(marked, key) {
             if self.has_marker(prefix).await? {
                 let namespace = namespace_phrase(prefix);
@@ -172,11 +185,6 @@ fn is_plain(key: &str) -> bool {
     InternalFolder::is_coordination(key) || Leasehold.contains(key) || Conformance.contains(key)
 }
 
-/// Returns `true` if the caller may not use a record, or it was written through other layers.
-fn is_out_of_reach(error: &Error) -> bool {
-    matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::Corrupt | ErrorKind::InvalidInput)
-}
-
-fn namespace_phrase(prefix: &str) -> String {
+pub(super) fn namespace_phrase(prefix: &str) -> String {
     prefix.strip_suffix('/').map(|name| format!(" over the namespace {name:?}")).unwrap_or_default()
 }

@@ -10,22 +10,28 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use futures_util::future::join;
+use futures_util::future::{join, join3};
 use leasehold_core::{
-    Attributes, BoxFuture, Error, ErrorKind, GetOptions, Key, Metadata, Result, StorageAdapter, Store,
+    Attributes, BoxFuture, Error, ErrorKind, GetOptions, GetResult, Key, Metadata, Prefix, Result,
+    StorageAdapter, Store,
     safety::{
         Announcement, FOLDER, InternalFolder, Kind, MARK_BYTES, Membership, Phase, Role, UNFINISHED_RESTORE,
         is_mark_content,
     },
 };
+use leasehold_formats::atomic;
 
-use super::atomic_guard::AtomicGuard;
+use super::{
+    FrameGuard,
+    atomic_guard::AtomicGuard,
+    checks::{check_start, error_of_call},
+};
 use adapter::RoleAdapter;
 
 /// The record that the check of a store for leases reads before it writes.
 const CHECK_RESULT: &str = "_locks/.preflight/result-1";
 /// The folder in which that check writes.
-const CHECK_FOLDER: &str = "_locks/.preflight/";
+pub(super) const CHECK_FOLDER: &str = "_locks/.preflight/";
 
 /// The effect of a role on programs that open the store alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,40 +76,44 @@ pub(crate) struct RoleChecks {
     is_combined: bool,
     /// The caller uses a namespace of the store, whose stubs and tombstones are its own.
     is_outer: bool,
+    /// The guard below these checks. Its record is read beside the role.
+    frames: Option<Arc<FrameGuard>>,
 }
 
 impl RoleChecks {
-    pub(crate) fn new(is_combined: bool) -> Self {
-        Self { is_ended: Arc::default(), is_combined, is_outer: false }
+    pub(crate) fn new(is_combined: bool, frames: Arc<FrameGuard>) -> Self {
+        Self { is_ended: Arc::default(), is_combined, is_outer: false, frames: Some(frames) }
     }
 
     /// Returns checks for the store around a namespace. They only refuse what a migration forbids.
     #[cfg(any(feature = "stack", feature = "remote"))]
     pub(crate) fn of_outer_store(is_combined: bool) -> Self {
-        Self { is_outer: true, ..Self::new(is_combined) }
+        Self { is_ended: Arc::default(), is_combined, is_outer: true, frames: None }
     }
 
     /// Adds the checks to `store`.
     pub(crate) fn add_to(&self, store: Store) -> Store {
         let checks = self.clone();
-        store.wrap(move |store| checks.add(store.clone(), Some(AtomicGuard::new(store, checks.is_combined))))
+        store.wrap(move |store| checks.add(store, true))
     }
 
-    /// Works like [`add_to`](Self::add_to), but without the guard of the layer `Atomic`.
+    /// Works like [`add_to`](Self::add_to), but refuses only the values of the layer `Atomic`, and
+    /// not its keys. That needs no request.
     #[cfg(any(feature = "stack", feature = "remote"))]
     pub(crate) fn add_above_layers(&self, store: Store) -> Store {
         let checks = self.clone();
-        store.wrap(move |store| checks.add(store, None))
+        store.wrap(move |store| checks.add(store, false))
     }
 
-    fn add(&self, store: Store, atomic: Option<AtomicGuard>) -> Store {
+    fn add(&self, store: Store, guards_keys: bool) -> Store {
         let member = Member {
-            atomic,
+            atomic: AtomicGuard::new(store.clone(), self.is_combined),
+            guards_keys,
+            frames: self.frames.clone(),
             inner: store.adapter().clone(),
             store: store.clone(),
             role: OnceLock::new(),
             enclosing: OnceLock::new(),
-            must_warn: AtomicBool::new(false),
             part: OnceLock::new(),
             is_ended: self.is_ended.clone(),
             is_combined: self.is_combined,
@@ -121,11 +131,11 @@ struct Member {
     role: OnceLock<Effect>,
     /// The role that decides about writes, if the combined store is part of another one.
     enclosing: OnceLock<Effect>,
-    /// Programs use other stores for some or all keys, and no write has reported that yet.
-    must_warn: AtomicBool,
     /// The record, if this is a replica, or a store of a route or of partitions.
     part: OnceLock<Membership>,
-    atomic: Option<AtomicGuard>,
+    atomic: AtomicGuard,
+    guards_keys: bool,
+    frames: Option<Arc<FrameGuard>>,
     is_ended: Arc<AtomicBool>,
     is_combined: bool,
     is_outer: bool,
@@ -149,8 +159,8 @@ impl Member {
             }
             // This state ends with the recovery, so it is read again.
             Ok(Some(membership)) if Box::pin(self.is_recovering(&membership)).await? => {
-                if membership.kind() == Some(Kind::Route) && self.part.set(membership).is_ok() {
-                    self.must_warn.store(true, Ordering::Relaxed);
+                if membership.kind() == Some(Kind::Route) {
+                    self.part.get_or_init(|| membership);
                 }
                 return Ok(Effect::Recovering);
             }
@@ -164,7 +174,6 @@ impl Member {
                     false => None,
                 };
                 if let Some(part) = membership.into_iter().chain(enclosing).find(is_part) {
-                    self.must_warn.store(true, Ordering::Relaxed);
                     self.part.get_or_init(|| part);
                 }
                 effect
@@ -223,7 +232,36 @@ impl Member {
 
     /// Returns the guard of the layer `Atomic`, unless a combined store uses this one.
     fn guard(&self) -> Option<&AtomicGuard> {
-        self.atomic.as_ref().filter(|_| !self.is_ended.load(Ordering::Relaxed))
+        (self.guards_keys && !self.is_ended.load(Ordering::Relaxed)).then_some(&self.atomic)
+    }
+
+    /// Returns `result`, unless its value has the header of a layer `Atomic` that this handle
+    /// lacks.
+    async fn without_header(self: &Arc<Self>, key: &Key, result: GetResult) -> Result<GetResult> {
+        let has_header = |start: &[u8]| start.starts_with(atomic::MAGIC.as_bytes());
+        let may_have_header =
+            matches!(&result, GetResult::Found(it) if it.body.as_bytes().is_none_or(|it| has_header(it)));
+        if !may_have_header || self.is_outer || self.is_ended.load(Ordering::Relaxed) {
+            return Ok(result);
+        }
+        let (member, key) = (self.clone(), key.clone());
+        let check = || async move {
+            member.atomic.check_again(&key).await.map_err(|error| member.error_of_call(&error, "get", &key))
+        };
+        Box::pin(check_start(result, has_header, check)).await
+    }
+
+    /// Returns the guard of the other layers if it has yet to read its record.
+    fn unread_frames(&self) -> Option<&Arc<FrameGuard>> {
+        self.frames.as_ref().filter(|frames| frames.known().is_none())
+    }
+
+    /// Reads that record, so that a write waits for it only beside the role. The write reports a
+    /// failure.
+    async fn read_frames(&self) {
+        if let Some(frames) = self.unread_frames() {
+            _ = frames.record().await;
+        }
     }
 
     /// Returns the guard if it may refuse `key`.
@@ -239,13 +277,11 @@ impl Member {
 
     /// Returns the result of `read` if [`check_access`](Self::check_access) succeeds.
     async fn read<T>(&self, operation: &'static str, key: &Key, read: BoxFuture<'_, Result<T>>) -> Result<T> {
-        if let Some(guard) = self.guard() {
-            guard.notice_read(key);
-        }
+        self.atomic.notice_read(key);
         // A combined store would wait for a silent underlying store here.
         if self.role.get().is_none() && !self.is_combined && key.as_str().ends_with(CHECK_RESULT) {
             // This saves the next write a round trip. That write reports a failure of the role.
-            return Box::pin(join(read, self.role())).await.0;
+            return Box::pin(join3(read, self.role(), self.read_frames())).await.0;
         }
         if self.guard_of(key).is_none() {
             return read.await;
@@ -263,9 +299,9 @@ impl Member {
         if key.starts_with(FOLDER) || self.is_outer && InternalFolder::Leasehold.contains(key) {
             return Ok(());
         }
-        let (role, access) = match self.guard_of(key) {
-            None => (self.role().await, Ok(())),
-            Some(_) => Box::pin(join(self.role(), self.check_access(operation, key))).await,
+        let (role, access, ()) = match self.guard_of(key).is_some() || self.unread_frames().is_some() {
+            false => (self.role().await, Ok(()), ()),
+            true => Box::pin(join3(self.role(), self.check_access(operation, key), self.read_frames())).await,
         };
         let enclosing = self.enclosing.get().copied().filter(|_| !self.is_ended.load(Ordering::Relaxed));
         let error = match role.map(|role| enclosing.unwrap_or(role)) {
@@ -285,58 +321,53 @@ impl Member {
                      id or hide a value; wait for its command, or run it again",
                 )
             }
-            Ok(_) if self.part_with_record(key).is_some_and(|it| matches!(it.role(), Role::Replica(_))) => {
-                Error::invalid_input(
-                    "the store is a replica, whose primary has the same locks, ids and logs; use the stack file of \
-                     the mirror",
-                )
-            }
-            Ok(_) if relies_on_absence && self.may_be_elsewhere(key) => Error::invalid_input(
-                "the store is part of a route or of partitions, and another part can have this key; use their stack file",
-            ),
-            Ok(_) => {
-                if !self.is_ended.load(Ordering::Relaxed)
-                    && !key.contains(CHECK_FOLDER)
-                    && self.must_warn.swap(false, Ordering::Relaxed)
-                    && let Some(part) = self.part.get()
-                {
-                    tracing::warn!(
-                        "{} is {part}, whose programs may not see this write, or may acquire the same locks and \
-                         ids; use their stack file",
-                        self.inner
-                    );
-                }
-                return access;
-            }
+            Ok(_) => match self.part.get().filter(|part| !self.may_write_alone(part, key)) {
+                Some(part) => Error::invalid_input(format!(
+                    "the store is {part}, whose programs would not see this write, or would have the same locks and \
+                     ids; use their stack file"
+                )),
+                None => return access,
+            },
             Err(error) => error,
         };
         Err(self.error_of_call(&error, operation, key))
     }
 
-    /// Returns `true` if a new `key` could be a second lock, sequence or log of the same name.
-    fn may_be_elsewhere(&self, key: &Key) -> bool {
-        self.part_with_record(key)
-            .is_some_and(|part| part.kind() == Some(Kind::Partitions) || part.routes_elsewhere(key))
+    /// Works like [`check_write`](Self::check_write), but a key that a route or a table of
+    /// partitions may hide can be deleted. Their stack file does not reach it.
+    async fn check_delete(&self, operation: &'static str, key: &Key) -> Result<()> {
+        let Err(refusal) = self.check_write(operation, key, false).await else { return Ok(()) };
+        let may_hide = |part: &Membership| {
+            part.unfinished_command().is_none()
+                && (part.kind() == Some(Kind::Partitions) || part.routes_elsewhere(key))
+        };
+        let is_hidden = self.enclosing.get().is_none()
+            && self.part.get().is_some_and(may_hide)
+            && Box::pin(self.inner.head(key)).await?.is_some();
+        if is_hidden { self.check_access(operation, key).await } else { Err(refusal) }
     }
 
-    /// Returns the role of a store that is used alone, if `key` is a lock, a sequence or a log.
-    fn part_with_record(&self, key: &Key) -> Option<&Membership> {
-        let is_record = || InternalFolder::is_coordination(key) && !key.contains(CHECK_FOLDER);
-        self.part.get().filter(|_| !self.is_ended.load(Ordering::Relaxed) && is_record())
+    /// Returns `true` if a replica, a partition or a store of a route accepts a write of `key`.
+    fn may_write_alone(&self, part: &Membership, key: &Key) -> bool {
+        // A repository, a block store or a namespace can be older than the route around it.
+        let is_own_store = || {
+            let namespace = self.frames.as_ref().map_or("", |frames| frames.prefix());
+            let is_of_job =
+                InternalFolder::Snapshots.contains(key) || InternalFolder::Leasehold.contains(key);
+            !namespace.is_empty() && Prefix::new(namespace).is_ok_and(|it| part.has_all_of(&it))
+                || is_of_job && part.kind() == Some(Kind::Route) && !part.routes_elsewhere(key)
+        };
+        // A program that only shows locks tests the store, too.
+        self.is_ended.load(Ordering::Relaxed) || key.contains(CHECK_FOLDER) || is_own_store()
     }
 
-    /// Names the caller's own call in the error of a check, because it knows nothing about records.
     fn error_of_call(&self, error: &Error, operation: &'static str, key: &Key) -> Error {
-        let renamed = Error::new(error.kind(), error.message()).retryable(error.is_retryable());
-        let causes = std::iter::successors(std::error::Error::source(error), |cause| cause.source());
-        let causes: Vec<_> = causes.map(ToString::to_string).collect();
-        let renamed = if causes.is_empty() { renamed } else { renamed.with_source(causes.join(": ")) };
-        renamed.with_context(operation, key).with_store(&self.inner)
+        error_of_call(error, operation, key).with_store(&self.inner)
     }
 
     /// Returns the meaning of a stored value. `content` is the value, if the caller has read it.
     async fn interpret(&self, key: &Key, metadata: &Metadata, content: Option<&[u8]>) -> Result<Stored> {
-        if metadata.size != MARK_BYTES || content.is_some_and(|content| !is_mark_content(content)) {
+        if !may_be_mark(metadata) || content.is_some_and(|content| !is_mark_content(content)) {
             return Ok(Stored::Value);
         }
         let role = self.role().await?;
@@ -352,7 +383,9 @@ impl Member {
         };
         let has =
             |searched| names().any(|name| name.trim_start_matches(Attributes::RESERVED_PREFIX) == searched);
-        Ok(if has("tombstone") {
+        Ok(if metadata.size == 0 && !has("cold") {
+            Stored::Value
+        } else if has("tombstone") {
             Stored::Tombstone
         } else if has("cold") {
             Stored::Mark
@@ -372,6 +405,12 @@ impl Member {
             _ => Ok(false),
         }
     }
+}
+
+/// Returns `true` for a value that can be a tombstone, a stub, or a stub that has lost its content.
+fn may_be_mark(metadata: &Metadata) -> bool {
+    let is_reserved = |(name, _): (&str, _)| name.starts_with(Attributes::RESERVED_PREFIX);
+    metadata.size == MARK_BYTES || metadata.size == 0 && metadata.attributes.iter().any(is_reserved)
 }
 
 /// The meaning of a value in an underlying store.

@@ -25,7 +25,7 @@ async fn file_names_keep_their_keys() {
     keys.sort_unstable();
     for directory in ["store", "folded"] {
         let store = sample.directory(directory).await.namespace("names").unwrap();
-        let entries = store.list("").await.unwrap();
+        let entries = store.list("").all().await.unwrap();
         assert_eq!(entries.iter().map(|entry| entry.key.as_str()).collect::<Vec<_>>(), keys);
         for key in &keys {
             assert_eq!(read(&store, key).await, key.as_bytes());

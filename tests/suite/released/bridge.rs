@@ -22,7 +22,7 @@ async fn unfinished_upload_is_completed() {
     let bridge = AsObjectStore::new(store.clone());
     bridge.complete_multipart(&"photos/cat.jpg".into(), &upload, parts).await.unwrap();
     assert_eq!(read(&store, "photos/cat.jpg").await, "meow");
-    assert_eq!(store.list("").await.unwrap().len(), 1);
+    assert_eq!(store.list("").all().await.unwrap().len(), 1);
 }
 
 #[tokio::test]

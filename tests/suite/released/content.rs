@@ -51,7 +51,7 @@ pub(super) async fn assert_values(store: &Store) {
 /// Checks the values, and that the store lists no other keys except its records.
 pub(super) async fn assert_content(store: &Store) {
     assert_values(store).await;
-    let listed = store.list("").await.unwrap().into_iter().map(|entry| entry.key.to_string());
+    let listed = store.list("").all().await.unwrap().into_iter().map(|entry| entry.key.to_string());
     let listed: Vec<_> = listed.filter(|key| !key.starts_with('_')).collect();
     assert_eq!(listed, values().into_iter().map(|(key, _)| key).collect::<Vec<_>>());
 }

@@ -57,7 +57,7 @@ async fn store_of_a_later_version_is_unchanged() {
     expected::check(&store).await;
     // The copy has current records of each kind, and no trace of an old program.
     let copy = Store::new(Memory::new());
-    for entry in store.list("").await.unwrap() {
+    for entry in store.list("").all().await.unwrap() {
         if let Some(object) = store.get(&entry.key).await.unwrap()
             && !entry.key.as_str().contains(".certification")
         {
@@ -105,7 +105,7 @@ async fn records_are_converted_through_their_layers() {
 #[tokio::test]
 async fn attributes_of_a_large_value_are_encrypted() {
     let directory = tempfile::tempdir().unwrap();
-    let store = leasehold::open(&format!("fs:{}?durable=false", directory.path().display())).await.unwrap();
+    let store = leasehold::create(&format!("fs:{}?durable=false", directory.path().display())).await.unwrap();
     // A directory returns a value of this size as a stream.
     let (encrypted, large) = (store.clone().layer(encrypt()), vec![7; (2 << 20) + 1]);
     encrypted.put("k", large.clone()).await.unwrap();

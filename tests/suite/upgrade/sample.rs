@@ -29,7 +29,7 @@ pub(super) fn attributes() -> Attributes {
 /// Reads all values of a store.
 pub(super) async fn content(store: &Store) -> Content {
     let mut content = Content::new();
-    for entry in store.list("").await.unwrap() {
+    for entry in store.list("").all().await.unwrap() {
         let object = store.get(&entry.key).await.unwrap().unwrap();
         let attributes = object.metadata.attributes.clone();
         content.insert(entry.key.to_string(), (object.bytes().await.unwrap(), attributes));

@@ -21,7 +21,7 @@ async fn rejected_bulk_delete_is_repeated_key_by_key() {
     flaky.fail_writes([Fault::Throttled]);
     let results = store.batch(deletes(&["a", "absent", "b", "c"]), BatchOptions::default()).await;
     assert!(results.len() == 4 && results.iter().all(Result::is_ok), "{results:?}");
-    assert!(store.list("").await.unwrap().is_empty());
+    assert!(store.list("").all().await.unwrap().is_empty());
 }
 
 #[tokio::test]
@@ -38,7 +38,7 @@ async fn bulk_delete_with_lost_response_is_not_repeated() {
         for result in results {
             assert_indeterminate(&result.unwrap_err(), ErrorKind::Unavailable);
         }
-        assert_eq!(store.list("").await.unwrap().len(), remaining, "{fault:?}");
+        assert_eq!(store.list("").all().await.unwrap().len(), remaining, "{fault:?}");
     }
 }
 

@@ -17,7 +17,7 @@ async fn descending_list_is_an_error() {
     let (flaky, _) = new_flaky();
     let store = open_with(&flaky, minimal_profile());
     flaky.set_listed_names(vec!["a", "c", "b"]);
-    let error = store.list("").await.unwrap_err();
+    let error = store.list("").all().await.unwrap_err();
     assert!(error.message().contains("out of order"), "{error}");
     // Without a known order, keys after the prefix are checked too.
     flaky.set_listed_names(vec!["z", "a"]);
@@ -29,10 +29,10 @@ async fn unordered_list_is_sorted_up_to_its_limit() {
     let (flaky, _) = new_flaky();
     flaky.set_listed_names(vec!["b/2", "a", "c", "b/1", "b"]);
     let store = open_with(&flaky, minimal_profile().lists_unordered(5));
-    assert_eq!(keys(store.list("").await.unwrap()), ["a", "b", "b/1", "b/2", "c"]);
+    assert_eq!(keys(store.list("").all().await.unwrap()), ["a", "b", "b/1", "b/2", "c"]);
     assert_eq!(keys(store.list("b").start_after("b").await.unwrap()), ["b/1", "b/2"]);
     let store = open_with(&flaky, minimal_profile().lists_unordered(4));
-    assert_not_applied(&store.list("").await.unwrap_err(), ErrorKind::InvalidInput);
+    assert_not_applied(&store.list("").all().await.unwrap_err(), ErrorKind::InvalidInput);
     assert_eq!(keys(store.list("b").await.unwrap()), ["b", "b/1", "b/2"]);
 }
 
@@ -41,7 +41,7 @@ async fn unordered_list_is_sorted_up_to_its_limit() {
 async fn folder_marker_is_not_out_of_order() {
     let (flaky, store) = new_flaky();
     flaky.set_listed_names(vec!["logs-old/x", "logs", "logs/a"]);
-    let list = async || -> Result<Vec<String>> { Ok(keys(store.list("").await?)) };
+    let list = async || -> Result<Vec<String>> { Ok(keys(store.list("").all().await?)) };
     assert_eq!(list().await.unwrap(), ["logs-old/x", "logs/a"]);
     // If the key `logs` exists, it must be listed before `logs-old/x`.
     store.put("logs", "v").await.unwrap();

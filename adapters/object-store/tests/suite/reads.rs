@@ -19,7 +19,7 @@ async fn truncated_response_is_continued() {
 async fn missing_bucket_is_store_not_found() {
     let (flaky, store) = new_flaky();
     flaky.fail_reads([Fault::BucketMissing; 4]);
-    assert_not_applied(&store.list("").await.unwrap_err(), ErrorKind::StoreNotFound);
+    assert_not_applied(&store.list("").all().await.unwrap_err(), ErrorKind::StoreNotFound);
     assert_not_applied(&store.head("k").await.unwrap_err(), ErrorKind::StoreNotFound);
     assert_not_applied(&store.get("k").await.map(drop).unwrap_err(), ErrorKind::StoreNotFound);
     assert_not_applied(&store.get("k").range(0..0).await.map(drop).unwrap_err(), ErrorKind::StoreNotFound);

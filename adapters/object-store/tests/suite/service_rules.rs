@@ -129,7 +129,7 @@ async fn reads_are_repeated_but_end_without_progress() {
     let store = Store::new(bucket.timeout(Duration::from_millis(50)).await.unwrap());
     proxy.always(RequestMatcher::any(), Fault::BlackHole);
     assert_eq!(store.head("k").await.unwrap_err().kind(), ErrorKind::Timeout);
-    assert_eq!(store.list("").await.unwrap_err().kind(), ErrorKind::Timeout);
+    assert_eq!(store.list("").all().await.unwrap_err().kind(), ErrorKind::Timeout);
     assert!(store.put("k", "w").await.unwrap_err().is_indeterminate());
 }
 
@@ -229,7 +229,7 @@ async fn list_omits_and_counts_foreign_names() {
     }
     let (store, omitted) = (Store::new(bucket.await.unwrap()), OmittedNames::default());
     assert_eq!(list_keys(&store, "").await, ["a", "z"]);
-    store.list("").count_omitted(&omitted).await.unwrap();
+    store.list("").all().count_omitted(&omitted).await.unwrap();
     assert_eq!(omitted.count(), 3);
 }
 
@@ -277,7 +277,7 @@ async fn missing_container_is_not_empty() {
     let Some((_proxy, store)) = imitate_azure("missing").await else { return };
     assert_eq!(store.head("k").await.unwrap_err().kind(), ErrorKind::StoreNotFound);
     assert_eq!(store.get("k").await.map(drop).unwrap_err().kind(), ErrorKind::StoreNotFound);
-    assert_eq!(store.list("").await.unwrap_err().kind(), ErrorKind::StoreNotFound);
+    assert_eq!(store.list("").all().await.unwrap_err().kind(), ErrorKind::StoreNotFound);
 }
 
 #[tokio::test]

@@ -133,7 +133,7 @@ async fn missing_bucket_fails_and_missing_key_is_none() {
             format!("<?xml version='1.0'?><Error><Code>{code}</Code><Message>no</Message></Error>");
         let server = FixedResponseServer::start("404 Not Found", document.leak()).await;
         for store in [server.google().await, server.azure().await] {
-            let error = store.list("").await.unwrap_err();
+            let error = store.list("").all().await.unwrap_err();
             assert_eq!(error.kind(), ErrorKind::StoreNotFound, "{error}");
             match store.get("k").await {
                 Ok(value) => assert!(bucket_exists && value.is_none(), "{code}"),

@@ -53,7 +53,7 @@ impl SnapshotFiles {
             Some(name) => Some(name.bytes().await?),
             None => None,
         };
-        let keys = files.store.list("").await?.into_iter().map(|entry| entry.key);
+        let keys = files.store.list("").all().await?.into_iter().map(|entry| entry.key);
         let all = keys.filter(|key| key.as_str() != CURRENT).map(|key| files.file(key.as_str()));
         let (current, others): (Vec<_>, Vec<_>) =
             all.partition(|file| Some(file.name.as_bytes()) == named.as_deref());

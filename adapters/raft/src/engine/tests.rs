@@ -61,7 +61,7 @@ async fn snapshots_that_are_not_needed_are_deleted() {
     let kept = snapshots.write(Replica::default()).await.unwrap();
     for _ in 0..3 {
         drop(snapshots.write(Replica::default()).await.unwrap());
-        assert_eq!(store.list("").await.unwrap().len(), 2);
+        assert_eq!(store.list("").all().await.unwrap().len(), 2);
     }
     let selected = snapshots.select(kept.check().await.unwrap()).await.unwrap();
     drop((kept, selected));

@@ -61,7 +61,7 @@ pub(super) async fn skip_ids(values: &mut State, margin: u64, now: SystemTime) -
             leasehold_shard_data::mark_restored(&cluster).await?;
         }
     }
-    for entry in records.list("").await? {
+    for entry in records.list("").all().await? {
         let Some(record) = records.get(&entry.key).await? else { continue };
         let content = record.bytes().await?;
         let old = match values.get(&entry.key, &GetOptions::default())? {

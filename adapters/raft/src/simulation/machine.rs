@@ -246,7 +246,7 @@ fn empty_store(world: &World) -> Store {
 
 async fn copy(store: &Store, world: &World) -> Store {
     let copy = empty_store(world);
-    for entry in store.list("").await.expect("the store is in memory") {
+    for entry in store.list("").all().await.expect("the store is in memory") {
         if let Some(object) = store.get(&entry.key).await.expect("the store is in memory") {
             let bytes = object.bytes().await.expect("the store is in memory");
             copy.put(&entry.key, bytes).await.expect("the store is in memory");

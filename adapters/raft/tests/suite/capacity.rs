@@ -86,7 +86,7 @@ async fn concurrent_writes_at_all_members_do_not_pass_the_limit() {
     let results = join_all((0..60).map(|number| put(number, number.to_string()))).await;
     let errors: Vec<_> = results.into_iter().filter_map(Result::err).collect();
     assert!(errors.iter().all(|error| error.kind() == ErrorKind::StorageFull && !error.is_indeterminate()));
-    assert_eq!((cluster.store(0).list("").await.unwrap().len(), errors.len()), (8, 53));
+    assert_eq!((cluster.store(0).list("").all().await.unwrap().len(), errors.len()), (8, 53));
 }
 
 #[tokio::test(flavor = "multi_thread")]

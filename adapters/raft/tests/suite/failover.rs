@@ -36,7 +36,7 @@ async fn group_continues_after_all_members_were_stopped() {
     for index in 0..3 {
         cluster.restart(index).await;
     }
-    assert_eq!(cluster.store(1).list("").await.unwrap().len(), 100);
+    assert_eq!(cluster.store(1).list("").all().await.unwrap().len(), 100);
 }
 
 /// The key of a cache or a snapshot could otherwise have the version of another value.
@@ -64,14 +64,14 @@ async fn member_that_was_away_receives_a_snapshot() {
     };
     stream::iter(0..1_500).for_each_concurrent(16, &put).await;
     cluster.restart(other).await;
-    let keys = cluster.store(other).list("").await.unwrap();
+    let keys = cluster.store(other).list("").all().await.unwrap();
     assert_eq!(keys.len(), 700);
     // The status follows a moment after the values.
     while cluster.node(other).status().snapshot == 0 {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     // It has the same versions, too.
-    assert_eq!(keys, store.list("").await.unwrap());
+    assert_eq!(keys, store.list("").all().await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -21,7 +21,7 @@ async fn read_errors(store: &Store) -> [Option<ErrorKind>; 4] {
     let gets = vec![Operation::Get(Key::new("key").unwrap(), GetOptions::default())];
     let batch = store.adapter().batch(gets, BatchOptions::default());
     let (get, head, list, mut batch) =
-        tokio::join!(store.get("key"), store.head("key"), store.list(""), batch);
+        tokio::join!(store.get("key"), store.head("key"), store.list("").all(), batch);
     [get.err(), head.err(), list.err(), batch.remove(0).err()].map(|error| error.map(|it| it.kind()))
 }
 

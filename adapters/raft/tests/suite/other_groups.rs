@@ -49,7 +49,7 @@ async fn open_client_does_not_use_a_new_group_at_its_address() {
     for error in [
         client.get("config").await.unwrap_err(),
         client.head("config").await.unwrap_err(),
-        client.list("").await.unwrap_err(),
+        client.list("").all().await.unwrap_err(),
         client.put("config", "new").await.unwrap_err(),
     ] {
         assert!(error.kind() == ErrorKind::InvalidInput && !error.is_indeterminate(), "{error}");

@@ -168,5 +168,5 @@ async fn recovery_adds_no_record_to_an_encrypted_store() {
     assert_eq!(recovery.summary().unreadable_namespaces, [""]);
     recovery.finish().await.unwrap();
     cluster.restart(1).await;
-    assert_eq!(cluster.store(1).list("").await.unwrap().len(), 1);
+    assert_eq!(cluster.store(1).list("").all().await.unwrap().len(), 1);
 }

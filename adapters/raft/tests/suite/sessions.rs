@@ -170,7 +170,7 @@ async fn write_id_with_another_request_is_refused() {
         }
         let later = id.map(|id| WriteId { first_open: 5, ..id });
         assert_eq!(send(&calls, put(later, "a", "1")).await.unwrap().version, version);
-        let stored = store.list("").await.unwrap();
+        let stored = store.list("").all().await.unwrap();
         assert_eq!((stored.len(), stored[0].metadata.version.as_str()), (1, version.as_str()));
     }
 }

@@ -178,7 +178,7 @@ impl Buckets {
     pub(crate) async fn delete(&self, name: &str) -> S3Result<()> {
         let key = Key::new(keys::bucket(name)).map_err(store_error)?;
         let record = self.store.head(&key).await.map_err(store_error)?.ok_or_else(|| no_such_bucket(name))?;
-        if let Some(first) = self.store.list(format!("{name}/")).stream().next().await {
+        if let Some(first) = self.store.list(format!("{name}/")).all().stream().next().await {
             first.map_err(store_error)?;
             return Err(s3_error!(
                 BucketNotEmpty,
@@ -205,7 +205,7 @@ impl Buckets {
         filter: impl Fn(&str) -> bool,
     ) -> S3Result<(Vec<(String, Bucket)>, bool)> {
         let parent = keys::bucket("");
-        let mut list = self.store.list(format!("{parent}{prefix}"));
+        let mut list = self.store.list(format!("{parent}{prefix}")).all();
         if let Some(start_after) = start_after.filter(|name| !name.is_empty()) {
             list = list.start_after(keys::bucket(start_after));
         }

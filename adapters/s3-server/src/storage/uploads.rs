@@ -182,7 +182,7 @@ impl Uploads {
     pub(crate) async fn ids(&self, bucket: &str) -> S3Result<BTreeSet<String>> {
         let mut ids = BTreeSet::new();
         for parent in [keys::upload(bucket, ""), keys::bucket_parts(bucket)] {
-            let mut entries = self.store.list(&parent).stream();
+            let mut entries = self.store.list(&parent).all().stream();
             while let Some(entry) = entries.next().await {
                 let key = entry.map_err(store_error)?.key;
                 ids.extend(key.as_str()[parent.len()..].split('/').next().map(str::to_owned));
@@ -213,7 +213,7 @@ impl Uploads {
 
     pub(super) async fn delete_prefix(&self, prefix: &str) -> S3Result<()> {
         let max_batch = self.store.capabilities().limits().max_batch_operations.clamp(1, 1_000);
-        let mut entries = self.store.list(prefix).stream().ready_chunks(max_batch);
+        let mut entries = self.store.list(prefix).all().stream().ready_chunks(max_batch);
         while let Some(chunk) = entries.next().await {
             let mut deletes = Vec::with_capacity(chunk.len());
             for entry in chunk {

@@ -75,7 +75,9 @@ async fn create_bucket_invalid_name_is_rejected() {
         let result = server.client.create_bucket().bucket(name).send().await;
         assert_error(result, 400, "InvalidBucketName");
     }
-    assert!(server.store.list("").await.unwrap().iter().all(|entry| &*entry.key == "_s3/buckets/bucket"));
+    assert!(
+        server.store.list("").all().await.unwrap().iter().all(|entry| &*entry.key == "_s3/buckets/bucket")
+    );
 }
 
 #[tokio::test]

@@ -18,7 +18,8 @@ fn put<'r>(headers: &'r [(&'r str, &'r str)], payload: SignableBody<'r>) -> Requ
 
 /// Asserts that the store contains only the record of the bucket.
 async fn assert_empty(server: &TestServer) {
-    let keys: Vec<_> = server.store.list("").await.unwrap().into_iter().map(|entry| entry.key).collect();
+    let keys: Vec<_> =
+        server.store.list("").all().await.unwrap().into_iter().map(|entry| entry.key).collect();
     assert_eq!(keys.iter().map(|key| key.as_str()).collect::<Vec<_>>(), ["_s3/buckets/bucket"]);
 }
 

@@ -68,7 +68,7 @@ async fn request_body_without_progress_times_out() {
         let response = with_timeout(connection.send(&request.signed(&server.handle), sent)).await;
         response.assert_error(400, "RequestTimeout");
     }
-    let entries = server.store.list("").await.unwrap();
+    let entries = server.store.list("").all().await.unwrap();
     assert_eq!(entries.iter().map(|entry| entry.key.as_str()).collect::<Vec<_>>(), ["_s3/buckets/bucket"]);
 }
 

@@ -30,7 +30,7 @@ fn native(runtime: &Runtime) -> bool {
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let sqlite = format!("sqlite:{}", directory.path().join("accounts.db").display());
     let results = [("memory", "mem:", 50_000), ("SQLite", &sqlite, 1_000)].map(|(name, url, operations)| {
-        let stores = [runtime.block_on(leasehold::open(url)).unwrap()];
+        let stores = [runtime.block_on(leasehold::create(url)).unwrap()];
         runtime.block_on(fill(&stores[0]));
         Comparison::new(format!("transfer, {name}"), operations, 1)
             .contender("transaction", on_tasks(runtime, &stores, transfer))

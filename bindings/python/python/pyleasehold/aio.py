@@ -28,7 +28,7 @@ async def open(
     url: str | os.PathLike[str],
     *,
     node: str | None = None,
-    create: bool = True,
+    create: bool = False,
     endpoint: str | None = None,
     region: str | None = None,
     access_key_id: str | None = None,
@@ -39,7 +39,7 @@ async def open(
     """Opens a directory, a stack file, or a URL such as `s3://bucket/prefix`.
 
     `node` is the name that others see for this process; the default is the host name with the
-    process ID. With `create=False`, a missing directory is an error. A bucket is never created.
+    process ID. A missing store is an error, unless you pass `create=True` to set it up.
 
     The other arguments replace environment variables: `password` that of PostgreSQL, and the rest
     those of AWS. Parameters of the URL take precedence.
@@ -187,15 +187,18 @@ class _Values:
         """Deletes a value. The key does not have to exist."""
         await run(self._values().delete(key))
 
-    async def list(self, prefix: str = "", *, delimiter: str | None = None) -> builtins.list[str]:
+    async def list(
+        self, prefix: str = "", *, delimiter: str | None = None, all: bool = False
+    ) -> builtins.list[str]:
         """Returns the keys that start with `prefix`, in byte order.
 
-        They include the records of Leasehold. If you delete these, two processes can hold one lock.
+        The records of Leasehold, such as `_locks/`, are left out unless `prefix` names them or `all`
+        is set.
 
         With a character as `delimiter`, such as `"/"`, returns one level: the keys that contain it
         after `prefix` appear as one folder, which ends with it. A bucket may also list empty folders.
         """
-        return await run(self._values().list(prefix, delimiter))
+        return await run(self._values().list(prefix, delimiter, all))
 
     async def increment(self, key: str, delta: int = 1) -> int:
         """Adds `delta` to a 64-bit counter, and returns the sum. A missing key counts as 0."""
@@ -256,7 +259,7 @@ class Store(BaseStore[Lock], _Values):
         return await run(self._store.get_with_version(key))
 
     async def list_own(self, prefix: str = "") -> builtins.list[str]:
-        """Works like `list`, but leaves out the records of Leasehold, such as those of locks."""
+        """Works like `list`, but leaves out the records of Leasehold even if `prefix` names them."""
         return await run(self._store.list_own(prefix))
 
     async def delete_prefix(self, prefix: str) -> int:

@@ -65,10 +65,7 @@ impl CasArgs {
             _ => return Err(CliError::usage("cas needs one value with --absent or --delete; give one")),
         };
         let (old, new) = (read(old).await?, read(new).await?);
-        let store = match old {
-            None => store::open_or_create(url).await?,
-            Some(_) => store::open_existing(url).await?,
-        };
+        let store = store::open_existing(url).await?;
         let swapped = store.compare_and_swap(&key, old.clone(), new).await?;
         store.flush().await?;
         if self.json {

@@ -100,7 +100,7 @@ impl DelArgs {
         if self.force.is_set() {
             return Ok(());
         }
-        let mut entries = store.list(format!("{folder}/")).latest().stream();
+        let mut entries = store.list(format!("{folder}/")).all().latest().stream();
         while let Some(entry) = entries.try_next().await? {
             if let Some(member) = entry.key.strip_suffix(&format!("/{FOLDER}{MEMBER_RECORD}")) {
                 return Err(CliError::usage(format!(
@@ -200,7 +200,7 @@ impl DelArgs {
         }
         let existing = move |Target { key, has_key, has_keys_below }| {
             let below = has_keys_below
-                .then(|| store.list(format!("{key}/")).latest().count_omitted(omitted).stream());
+                .then(|| store.list(format!("{key}/")).all().latest().count_omitted(omitted).stream());
             let below = stream::iter(below).flatten().map_ok(|entry| entry.key);
             let exists = async move { Ok((has_key && exists(store, &key).await?).then_some(key)) };
             stream::once(exists).try_filter_map(|key| async { Ok(key) }).chain(below)

@@ -30,8 +30,8 @@ use crate::{exit::CliError, operation::context, output, store};
 #[derive(Args, Debug)]
 #[command(after_help = format!("\
 Each key becomes a file below DIR. Attributes are not copied. Nothing is written outside of DIR, and \
-symbolic links in it are not followed. A replaced file keeps its permissions, owner and group. \
-If the command is interrupted, run it again.
+symbolic links in it are not followed. A new DIR gets mode 700. A replaced file keeps its permissions, \
+owner and group. If the command is interrupted, run it again.
 
 Exits with 1 if anything is skipped: a file that has another content, a damaged value, or a key that \
 cannot be a path, such as ../a, a//b, or a/b beside a. All other keys are copied, except empty ones that \
@@ -67,7 +67,7 @@ impl ExportArgs {
             omits_logs |= !is_exported && LogKey::parse(key).is_some();
             is_exported
         };
-        let keys = store.list(prefix).count_omitted(&omitted).stream().map_ok(|entry| entry.key);
+        let keys = store.list(prefix).all().count_omitted(&omitted).stream().map_ok(|entry| entry.key);
         let paths = keys.try_filter(|key| ready(is_exported(key))).map_ok(|key| {
             let file = files.add(&key[prefix.len()..]);
             (key, file)
@@ -137,7 +137,7 @@ impl ExportArgs {
             warn_of_plain_text(context(), &directory.to_string_lossy());
         }
         if !dry_run {
-            fs::create_dir_all(directory)
+            create_private_dir(directory)
                 .map_err(|error| CliError::usage(format!("{directory:?} cannot be created: {error}")))?;
             partial_file::remove_leftovers(directory);
         }
@@ -244,6 +244,15 @@ impl Files {
         self.0.push(name.to_owned());
         Ok(NewFile { relative: name.into(), visited_parents })
     }
+}
+
+/// Creates a missing directory for its owner alone. Its new parents get the usual mode.
+fn create_private_dir(path: &Path) -> io::Result<()> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    let mut builder = fs::DirBuilder::new();
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+    builder.recursive(true).create(path)
 }
 
 /// Returns whether a key only stands for a folder, as the consoles of cloud services create them.

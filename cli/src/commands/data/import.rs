@@ -14,7 +14,7 @@ use leasehold::{
 use leasehold_operations::{
     mirror::sync::confirm_writes,
     stores::{
-        destination::open_destination,
+        destination::open_existing_destination,
         paths::{enclosing_store, has_lock_files, is_store, resolve},
     },
 };
@@ -77,8 +77,7 @@ impl ImportArgs {
         self.force.check(Prefix::new(prefix.as_str())?.as_str())?;
         check_outside_of_stores(directory)?;
         self.transfer.warn_of_missing_slash();
-        // This can create a store, so everything else is checked first.
-        let store = open_destination(context(), url).await?;
+        let store = open_existing_destination(context(), &Stack::from_url(url)?).await?;
         let files = stream::iter(self.files_and_stores()).chunks(listed::MAX_FILES).then(async |files| {
             let keys: Vec<_> = files.iter().map(|file| self.key(file.as_ref().ok()?.path()).ok()).collect();
             stream::iter(iter::zip(files, listed::find(&store, prefix, &keys).await))

@@ -33,7 +33,7 @@ pub(crate) struct IncrArgs {
 impl IncrArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
         let key = self.force.parse(&self.key)?;
-        let store = store::open_or_create(url).await?;
+        let store = store::open_existing(url).await?;
         let sum = store.increment(&key, self.delta).await?;
         store.flush().await?;
         require_printed(match self.json {

@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal};
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt};
 use indicatif::HumanBytes;
-use leasehold::{Entry, ListItem, Metadata, OmittedNames, safety::InternalFolder};
+use leasehold::{Entry, ListItem, Metadata, OmittedNames};
 
 use super::{metadata_json, modified};
 use crate::{exit::CliError, output, store};
@@ -58,14 +58,14 @@ impl LsArgs {
         if self.long || self.json {
             list = list.with_sizes();
         }
-        let shows_all = self.all || InternalFolder::of(&format!("{}/", self.prefix)).is_some();
-        let items = match self.delimiter {
+        if self.all {
+            list = list.all();
+        }
+        let list = list.limit(self.limit.unwrap_or(usize::MAX));
+        let mut entries = match self.delimiter {
             Some(delimiter) => list.delimiter(delimiter).allow_empty_prefixes().stream(),
             None => list.stream().map_ok(ListItem::Entry).boxed(),
         };
-        let mut entries = items
-            .try_filter(|item| std::future::ready(shows_all || InternalFolder::of(item.name()).is_none()))
-            .take(self.limit.unwrap_or(usize::MAX));
         let is_for_people = io::stdout().is_terminal();
         let mut needs_header = self.long && !self.json && is_for_people;
         while let Some(item) = entries.next().await {

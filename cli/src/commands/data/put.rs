@@ -55,8 +55,7 @@ impl PutArgs {
             None if self.if_absent => Precondition::Absent,
             None => Precondition::None,
         };
-        // This can create a store, so everything else is checked first.
-        let store = store::open_or_create(url).await?;
+        let store = store::open_existing(url).await?;
         let version = store.put(&key, body).precondition(precondition).attributes(attributes).await?;
         store.flush().await?;
         require_printed(match self.json {

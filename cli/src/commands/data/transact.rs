@@ -84,8 +84,9 @@ impl TransactArgs {
         }
         let reads = self.get.iter().map(Key::new).collect::<Result<Vec<_>, _>>()?;
         let (conditions, writes) = (self.conditions().await?, self.writes().await?);
-        let store = open(url, &conditions, &writes).await?;
-        let result = store.transaction(|tx| apply(&store, tx, &conditions, &reads, &writes)).await;
+        let stack = Stack::from_url(url)?;
+        let store = open(url, &stack).await?;
+        let result = store.transaction(|tx| apply(&stack, &store, tx, &conditions, &reads, &writes)).await;
         let failed = match result? {
             Ok(values) if writes.is_empty() => return self.print(&values).map(drop),
             // The commit is stored. The flush at the end of the command only tidies up.
@@ -177,16 +178,9 @@ async fn read(value: &str, remaining: &mut u64) -> Result<Bytes, CliError> {
     Ok(bytes)
 }
 
-/// Opens a store with transactions. Creates it only if the command can then succeed.
-async fn open(url: &str, conditions: &[Condition], writes: &Writes) -> Result<Store, CliError> {
-    let stack = Stack::from_url(url)?;
-    let needs_values = conditions.iter().any(|condition| !matches!(condition.expected, Expected::Absent));
-    let lacks_layer = !stack.has_atomic() && !stack.directories().is_empty();
-    let store = match needs_values || lacks_layer {
-        _ if writes.is_empty() => store::open_existing(url).await?,
-        true => store::open_existing(url).await?,
-        false => store::open_or_create(url).await?,
-    };
+/// Opens a store with transactions.
+async fn open(url: &str, stack: &Stack) -> Result<Store, CliError> {
+    let store = store::open_existing(url).await?;
     if store.capabilities().supports(Capability::AtomicBatch) || stack.has_atomic() {
         return Ok(store);
     }
@@ -199,6 +193,7 @@ async fn open(url: &str, conditions: &[Condition], writes: &Writes) -> Result<St
 /// Returns the values of `reads` and performs the writes, or returns the first condition that does
 /// not hold.
 async fn apply<'c>(
+    stack: &Stack,
     store: &Store,
     tx: Transaction,
     conditions: &'c [Condition],
@@ -208,6 +203,9 @@ async fn apply<'c>(
     let keys: Vec<_> = conditions.iter().map(|condition| &condition.key).chain(reads).collect();
     let mut values = tx.get_many(keys).await?;
     let read = values.split_off(conditions.len());
+    for (key, value) in reads.iter().zip(&read) {
+        stack.check_value(key, value.as_deref().unwrap_or_default()).await?;
+    }
     for (condition, value) in conditions.iter().zip(values) {
         if !condition.holds(store, value).await? {
             return Ok(Err(condition));

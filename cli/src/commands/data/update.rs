@@ -3,7 +3,7 @@
 use std::{ffi::OsString, process::Stdio};
 
 use clap::Args;
-use leasehold::{Attributes, Backoff, Bytes, Key, Precondition, Store, Version};
+use leasehold::{Attributes, Backoff, Bytes, Key, Precondition, Stack, Store, Version};
 use serde_json::json;
 
 use super::internal_keys::ForceArg;
@@ -59,7 +59,7 @@ impl UpdateArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
         let key = self.force.parse(&self.key)?;
         let store = store::open_existing(url).await?;
-        let version = self.update(&store, &key).await?;
+        let version = self.update(&Stack::from_url(url)?, &store, &key).await?;
         store.flush().await?;
         if self.json {
             let updated = version.is_some();
@@ -73,10 +73,11 @@ impl UpdateArgs {
 
     /// Runs the command until its output is stored. Returns the new version, or `None` if the
     /// command did not change the value.
-    async fn update(&self, store: &Store, key: &Key) -> Result<Option<Version>, CliError> {
+    async fn update(&self, stack: &Stack, store: &Store, key: &Key) -> Result<Option<Version>, CliError> {
         let backoff = Backoff::default();
         for attempt in 0..backoff.max_attempts {
             let Current { value, version, attributes } = read(store, key).await?;
+            stack.check_value(key, &value).await?;
             let new = self.filter(key, version.as_ref(), value.clone()).await?;
             if version.is_none() && new.is_empty() {
                 let message = format!("there is no key {key:?}, and the command has printed no value for it");

@@ -47,6 +47,9 @@ pub(crate) struct WatchArgs {
     /// does not exist
     #[arg(long, conflicts_with = "command")]
     json: bool,
+    /// Use the stored bytes, also with the header of a fenced store or the frame of a layer
+    #[arg(long)]
+    raw: bool,
     /// The command to run after each change, with its arguments
     #[arg(last = true, value_name = "CMD")]
     command: Vec<OsString>,
@@ -61,7 +64,7 @@ impl WatchArgs {
             Box::pin(store::open_existing(url)).await
         });
         let store = signals.run_until_terminated(open).await?;
-        let mut watch = start(&store, &key)?;
+        let (stack, mut watch) = (leasehold::Stack::from_url(url)?, start(&store, &key)?);
         let mut existed = false;
         let mut stdout_closed = pin!(output::stdout_closed());
         loop {
@@ -70,6 +73,11 @@ impl WatchArgs {
                 () = &mut stdout_closed, if self.command.is_empty() => return Ok(()),
                 signal = signals.terminated() => return Err(CliError::terminated_by(signal)),
             };
+            if let Some(value) =
+                object.as_ref().and_then(|object| object.body.as_bytes()).filter(|_| !self.raw)
+            {
+                stack.check_value(&key, value).await?;
+            }
             if object.is_none() && !self.json {
                 print_note(&format!(
                     "{key:?} {}",

@@ -10,6 +10,7 @@ use leasehold::{
     },
     safety::MissingKey,
 };
+use leasehold_operations::stores::roles::refuse_read_only;
 use serde_json::json;
 
 use crate::{
@@ -63,6 +64,9 @@ impl ConflictsArgs {
     pub(super) async fn run(self, url: Option<String>) -> Result<u8, CliError> {
         let url = self.file.or(url)?;
         let stack = Stack::from_url(&url)?;
+        if self.keep.is_some() || self.keep_current {
+            refuse_read_only(context(), &stack)?;
+        }
         let opened = context().register_complete(stack.open_existing().await?)?;
         // Inside of another combined store, the keys and values are those of that store.
         let layers = (opened.levels[0].name == "geo").then_some(&stack);

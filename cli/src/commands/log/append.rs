@@ -75,9 +75,8 @@ enum Format {
 
 impl AppendArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
-        let open = async {
-            Ok(Log::create(&store::open_or_create(url).await?, &self.name).opener(&opener()).await?)
-        };
+        let open =
+            async { Ok(Log::create(&store::open_existing(url).await?, &self.name).opener(&opener()).await?) };
         let not_opened =
             |error: CliError| CliError { message: format!("{}: {}", were_stored(0), error.message), ..error };
         let log = open.await.map_err(not_opened)?;

@@ -77,7 +77,7 @@ pub(super) struct CreateArgs {
 impl CreateArgs {
     pub(super) async fn run(self, url: &str) -> Result<(), CliError> {
         let block_stores = self.blocks.to_stores(url).await?;
-        let mut create = Log::create(&store::open_or_create(url).await?, &self.name).opener(&opener());
+        let mut create = Log::create(&store::open_existing(url).await?, &self.name).opener(&opener());
         if let Some(stores) = block_stores {
             create = create.block_stores(stores);
         }

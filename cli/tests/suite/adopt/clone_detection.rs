@@ -15,11 +15,11 @@ fn original_is_found_after_the_directory_of_its_job_is_removed() {
 fn encrypted_store_that_migrated_by_url_has_clones() {
     let workspace = workspace(
         r#"for name in stack new clone blocks; do stack $name.toml "'$name'" "$secret"; done
-        $LH put a 1; $LH log create jobs --block-store blocks.toml; $LH migrate stack new --offline
+        $LH init; $LH put a 1; $LH log create jobs --block-store blocks.toml; $LH migrate stack new --offline
         $LH adopt new.toml --force; $LH maintain new.toml; $LH --store new.toml log delete jobs
         cp -a new clone"#,
     );
-    let create = "$LH --store clone.toml snapshot create backup --json";
+    let create = "$LH --store clone.toml snapshot create backup.toml --json";
     assert_eq!(workspace.run(create).expect(0).json()["is_of_a_copy"], true);
     workspace.run("$LH detach clone.toml").expect(0);
     assert_eq!(workspace.run(create).expect(0).json()["is_of_a_copy"], false);
@@ -27,7 +27,8 @@ fn encrypted_store_that_migrated_by_url_has_clones() {
 
 #[test]
 fn adoption_of_an_original_says_so() {
-    let outcome = workspace("$LH --store data put a 1; ln -s data staging").run("$LH adopt staging");
+    let outcome =
+        workspace("$LH init data; $LH --store data put a 1; ln -s data staging").run("$LH adopt staging");
     assert!(outcome.expect(0).stderr.contains("not known to be a clone"));
 }
 
@@ -36,7 +37,7 @@ fn adoption_of_an_original_says_so() {
 fn copied_database_is_a_clone_and_a_renamed_one_is_not() {
     let workspace = crate::support::workspace::Workspace::new(
         r#"echo 'store = { home = "sqlite:data/db", copies = ["fs:replica"] }' > stack.toml
-        mkdir data; $LH put a 1; $LH maintain; $LH init backup; $LH snapshot create backup
+        mkdir data; $LH init; $LH put a 1; $LH maintain; $LH init backup; $LH snapshot create backup
         cp -a data clone; sed s/data/clone/ stack.toml > clone.toml"#,
     );
     assert!(workspace.run("$LH adopt clone.toml -n").expect(0).stdout.contains("make the clone"));

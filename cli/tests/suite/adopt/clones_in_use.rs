@@ -8,7 +8,7 @@ const NOTE: &str = "may both use";
 fn cloned(store: &str) -> Workspace {
     workspace(&format!(
         r#"stack stack.toml "{store}"; sed s/data/clone/ stack.toml > clone.toml
-        $LH put a original; $LH put b original; $LH maintain; $LH snapshot create backup; cp -a data clone"#
+        $LH init; $LH put a original; $LH put b original; $LH maintain; $LH snapshot create backup; cp -a data clone"#
     ))
 }
 
@@ -53,7 +53,7 @@ fn contested_replica_keeps_the_first_replaced_value() {
 #[test]
 fn contested_block_store_keeps_the_blocks_of_both() {
     let workspace = workspace(
-        r#"stack stack.toml "'data'"; $LH log create jobs --block-store blocks; seq 3 | $LH log append jobs
+        r#"stack stack.toml "'data'"; $LH init; $LH log create jobs --block-store blocks; seq 3 | $LH log append jobs
         $LH maintain; cp -a data clone; echo 4 | $LH --store clone log append jobs"#,
     );
     assert!(workspace.run("$LH maintain clone").expect(0).stderr.contains(NOTE));
@@ -84,8 +84,8 @@ async fn restore_and_adoption_change_no_sum() {
 fn clone_that_shares_no_store_accepts_writes() {
     let workspace = Workspace::new(
         r#"echo 'store = [{ keys = "a", url = "fs:one" }, { url = "fs:two" }]' > stack.toml
-        $LH put a old; cp -a one new-one; cp -a two new-two; sed s/fs:/fs:new-/g stack.toml > whole.toml
-        $LH init backup; $LH --store data put b old; $LH --store data snapshot create backup
+        $LH init; $LH put a old; cp -a one new-one; cp -a two new-two; sed s/fs:/fs:new-/g stack.toml > whole.toml
+        $LH init backup; $LH init data; $LH --store data put b old; $LH --store data snapshot create backup
         cp -a data other-two; sed s/fs:/fs:other-/g stack.toml > combined.toml"#,
     );
     workspace.run("$LH --store whole.toml put a new; $LH --store whole.toml put b new").expect(0);

@@ -7,12 +7,12 @@ fn adoption_by_url_raises_each_namespace_that_it_can() {
     for (backup, program) in [
         (r#"stack app.toml "'data'" "$app"; $LH --store app.toml snapshot create backup"#, "app.toml"),
         (
-            r#"stack app.toml "'data'" "$app, $secret"; $LH --store app.toml put a 1; $LH ids allocate s 1"#,
+            r#"stack app.toml "'data'" "$app, $secret"; $LH init app.toml; $LH --store app.toml put a 1; $LH ids allocate s 1"#,
             "data",
         ),
     ] {
         let workspace = workspace(&format!(
-            r#"stack stack.toml "'data'"; $LH put b 1; {backup}; cp -a data monday; rm -r data; mv monday data"#
+            r#"stack stack.toml "'data'"; $LH init; $LH put b 1; {backup}; cp -a data monday; rm -r data; mv monday data"#
         ));
         let ids = workspace
             .run(&format!("$LH adopt --accept-older > plan; $LH --store {program} ids allocate s 1 --json"));
@@ -22,7 +22,8 @@ fn adoption_by_url_raises_each_namespace_that_it_can() {
 
 #[test]
 fn ids_that_were_not_raised_fail_the_command() {
-    let workspace = workspace(r#"stack stack.toml "'data'" "$secret"; $LH put a 1; $LH ids allocate s 1"#);
+    let workspace =
+        workspace(r#"stack stack.toml "'data'" "$secret"; $LH init; $LH put a 1; $LH ids allocate s 1"#);
     let released = workspace.run("$LH migrate data new --offline; $LH migrate data --release").expect(4);
     assert!(released.stderr.contains("leasehold adopt --accept-older"));
 }
@@ -30,7 +31,7 @@ fn ids_that_were_not_raised_fail_the_command() {
 #[test]
 fn adoption_of_blocks_raises_the_ids_of_an_old_image() {
     let workspace = workspace(
-        r#"stack stack.toml "'data'"; $LH put a 1; $LH log create jobs --block-store blocks; echo 1 | $LH log append jobs
+        r#"stack stack.toml "'data'"; $LH init; $LH put a 1; $LH log create jobs --block-store blocks; echo 1 | $LH log append jobs
         $LH maintain; cp -al data image; $LH ids allocate orders 5; echo 2 | $LH log append jobs; $LH maintain
         rm -r data/*; cp -al image/* data; $LH log repair jobs --adopt"#,
     );
@@ -42,7 +43,7 @@ fn adopt_fails_while_a_group_would_skip_new_messages() {
     let workspace = workspace(
         r#"mirror="{ home = 'data', copies = ['replica'] }"; stack stack.toml "$mirror" "$secret"; stack plain.toml "$mirror"
         consume() { $LH log consume jobs --group g --until-empty -- true; }
-        $LH put a 1; seq 2 | $LH log append jobs; consume; $LH maintain
+        $LH init; $LH put a 1; seq 2 | $LH log append jobs; consume; $LH maintain
         mv replica away; seq 3 | $LH log append jobs; mv away replica; consume; rm -r data
         $LH mirror restore plain.toml --skip-ids 0 || true"#,
     );

@@ -13,7 +13,7 @@ impl Machine {
     fn combined(kind: &str) -> Self {
         let machine = Self(tempfile::tempdir().unwrap());
         machine.combine("prod", kind, "one", "two");
-        machine.succeed("prod", &["put k/1 1", "maintain"]);
+        machine.succeed("prod", &["init", "put k/1 1", "maintain"]);
         machine
     }
 

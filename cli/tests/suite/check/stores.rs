@@ -8,7 +8,7 @@ fn check_warns_of_a_sync_or_tier_run_in_the_future() {
     let Some(library) = crate::support::faketime::faketime_library() else { return };
     for store in ["{ home = 'data', copies = ['replica'] }", "{ hot = 'data', cold = 'cold' }"] {
         let workspace = workspace(&format!(
-            r#"stack stack.toml "{store}"; $LH put a 1; LD_PRELOAD={library:?} FAKETIME=+400d $LH maintain"#
+            r#"stack stack.toml "{store}"; $LH init; $LH put a 1; LD_PRELOAD={library:?} FAKETIME=+400d $LH maintain"#
         ));
         assert!(workspace.run("$LH check").expect(1).stderr.contains("in the future"), "{store}");
         workspace.run("$LH maintain; $LH check").expect(0);
@@ -20,7 +20,7 @@ fn check_warns_of_a_sync_or_tier_run_in_the_future() {
 fn check_follows_the_order_of_snapshots_and_not_their_times() {
     let Some(library) = crate::support::faketime::faketime_library() else { return };
     let workspace = workspace(&format!(
-        r#"stack stack.toml "'data'"; $LH put a old; LD_PRELOAD={library:?} FAKETIME=+400d $LH snapshot create backup"#
+        r#"stack stack.toml "'data'"; $LH init; $LH put a old; LD_PRELOAD={library:?} FAKETIME=+400d $LH snapshot create backup"#
     ));
     assert!(workspace.run("$LH check --repository backup").expect(1).stderr.contains("in the future"));
     let lose_data =

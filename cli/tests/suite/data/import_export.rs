@@ -16,7 +16,7 @@ use crate::support::{TestStore, run, workspace::Workspace};
 
 #[test]
 fn imported_tree_is_exported_unchanged() {
-    let (store, directory) = (TestStore::missing(), tempfile::tempdir().unwrap());
+    let (store, directory) = (TestStore::new(), tempfile::tempdir().unwrap());
     let (from, to) = (directory.path().join("from"), directory.path().join("to"));
     let files = [("a b%.txt", vec![1]), ("empty", vec![]), ("ä/deep/.hidden", vec![7; 200_000])];
     fs::create_dir_all(from.join("ä/deep")).unwrap();
@@ -25,7 +25,7 @@ fn imported_tree_is_exported_unchanged() {
     }
     let import = ["import", from.to_str().unwrap(), "--prefix", "p/", "--json"];
     assert_eq!(store.run(import.iter().chain(&["--dry-run"])).expect(0).json()["copied"], 3);
-    assert!(!store.path().exists());
+    assert_eq!(store.run(["ls"]).expect(0).stdout, "");
     assert_eq!(store.run(import).expect(0).json()["bytes"], 200_001);
     assert_eq!(store.run(import).expect(0).json()["unchanged"], 3);
     assert_eq!(store.run(["ls"]).expect(0).stdout, "p/a b%.txt\np/empty\np/ä/deep/.hidden\n");
@@ -38,6 +38,20 @@ fn imported_tree_is_exported_unchanged() {
     for (name, content) in &files {
         assert_eq!(fs::read(to.join(name)).unwrap(), *content, "{name}");
     }
+}
+
+#[test]
+fn export_creates_a_private_directory() {
+    let (store, directory) = (TestStore::new(), tempfile::tempdir().unwrap());
+    let path = directory.path().join("new/out");
+    let export = || {
+        store.run(["export", path.to_str().unwrap()]).expect(0);
+        path.metadata().unwrap().mode() & 0o777
+    };
+    store.run(["put", "key", "secret"]).expect(0);
+    assert_eq!(export(), 0o700);
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
+    assert_eq!(export(), 0o755);
 }
 
 #[test]
@@ -93,7 +107,9 @@ fn export_writes_nothing_outside_of_the_directory() {
 
 #[test]
 fn import_of_a_store_is_refused_or_skipped() {
-    let workspace = Workspace::new("mkdir files; $LH --store files/old put a 1; echo 2 > files/b");
+    let workspace = Workspace::new(
+        "mkdir files; $LH init new; $LH init files/old; $LH --store files/old put a 1; echo 2 > files/b",
+    );
     workspace.run("$LH --store new import files/old").expect_error(2, "is a store");
     assert!(workspace.run("$LH --store new import files").expect(1).stderr.contains("is a store"));
     assert_eq!(workspace.run("$LH --store new ls").expect(0).stdout, "b\n");
@@ -101,7 +117,8 @@ fn import_of_a_store_is_refused_or_skipped() {
 
 #[test]
 fn lock_files_of_a_store_are_never_imported() {
-    let workspace = Workspace::new("$LH --store old put folder/a 1; ln -s old link");
+    let workspace =
+        Workspace::new("$LH init new; $LH init old; $LH --store old put folder/a 1; ln -s old link");
     workspace.run("$LH --store new import link/").expect_error(2, "is a store");
     for directory in ["old/.leasehold", "link/.leasehold/locks"] {
         workspace.run(&format!("$LH --store new import {directory}")).expect_error(2, "lock files");
@@ -143,8 +160,9 @@ fn file_that_changes_during_import_is_not_stored_torn() {
 
 #[test]
 fn replaced_file_keeps_its_permissions_and_owner() {
-    let workspace =
-        Workspace::new("$LH --store data put a new; mkdir out; echo old > out/a; chmod 640 out/a");
+    let workspace = Workspace::new(
+        "$LH init data; $LH --store data put a new; mkdir out; echo old > out/a; chmod 640 out/a",
+    );
     let path = workspace.path("out/a");
     // Only root can do this. For other users, the test checks the permissions.
     let _ = chown(&path, Some(1234), Some(5678));
@@ -157,7 +175,7 @@ fn replaced_file_keeps_its_permissions_and_owner() {
 
 #[test]
 fn prefix_without_a_slash_is_used_with_a_warning() {
-    let workspace = Workspace::new("mkdir site; echo 1 > site/a");
+    let workspace = Workspace::new("$LH init data; mkdir site; echo 1 > site/a");
     for command in ["import site", "export out"] {
         let outcome = workspace.run(&format!("$LH --store data {command} --prefix www")).expect(0);
         assert!(outcome.stderr.contains("use --prefix www/"), "{outcome:?}");
@@ -168,7 +186,8 @@ fn prefix_without_a_slash_is_used_with_a_warning() {
 
 #[test]
 fn export_ignores_only_empty_folder_markers() {
-    let workspace = Workspace::new("for key in p/ p/a/ p/a/b p/c/; do $LH --store data put $key ''; done");
+    let workspace =
+        Workspace::new("$LH init data; for key in p/ p/a/ p/a/b p/c/; do $LH --store data put $key ''; done");
     for prefix in ["''", "p/"] {
         let outcome =
             workspace.run(&format!("$LH --store data export out --prefix {prefix} --json")).expect(0);
@@ -181,11 +200,12 @@ fn export_ignores_only_empty_folder_markers() {
 #[test]
 fn leftovers_of_a_killed_export_are_removed_and_not_imported() {
     let workspace = Workspace::new(
-        "for key in a/1 a/b/2; do $LH --store data put $key 1; done; mkdir -p out/a/b
+        "$LH init data; for key in a/1 a/b/2; do $LH --store data put $key 1; done; mkdir -p out/a/b
         for folder in out out/a out/a/b; do touch $folder/.leasehold-x7Kq2b.partial; done
         touch out/.leasehold-2027q1",
     );
-    let imported = workspace.run("$LH --store new import out >&2; $LH --store new ls").expect(0);
+    let imported =
+        workspace.run("$LH init new > created; $LH --store new import out >&2; $LH --store new ls").expect(0);
     assert_eq!((&*imported.stdout, imported.stderr.matches("left out").count()), (".leasehold-2027q1\n", 3));
     let before = workspace.run("find out").stdout;
     assert_eq!(workspace.run("$LH --store data export out -n >&2; find out").expect(0).stdout, before);
@@ -195,8 +215,9 @@ fn leftovers_of_a_killed_export_are_removed_and_not_imported() {
 
 #[test]
 fn import_names_why_a_directory_cannot_be_read() {
-    let workspace =
-        Workspace::new("mkdir -p files/closed; chmod 0 files/closed; chmod 777 . ..; cp $LH leasehold");
+    let workspace = Workspace::new(
+        "mkdir -p files/closed; chmod 0 files/closed; mkdir -m 777 data; $LH init data; chmod 777 . ..; cp $LH leasehold",
+    );
     let mut import = workspace.shell("./leasehold --store data import files");
     // Permissions do not stop root.
     if geteuid().is_root() {
@@ -210,7 +231,7 @@ fn import_names_why_a_directory_cannot_be_read() {
 #[test]
 fn exclude_leaves_out_the_same_paths_in_both_commands() {
     let workspace = Workspace::new(
-        "mkdir -p in/build in/a/build in/a/.git; ln -s nowhere in/link.tmp
+        "$LH init some; $LH init all; mkdir -p in/build in/a/build in/a/.git; ln -s nowhere in/link.tmp
         touch in/keep in/a/b.tmp in/build/c in/a/build/d in/a/.git/e",
     );
     let transfer = |command: &str| {
@@ -232,13 +253,13 @@ fn import_excludes_a_file_that_is_named_with_the_directory() {
     let workspace =
         Workspace::new("mkdir -p site/a site/b/site; touch site/.env site/a/x site/b/.env site/b/site/y");
     let patterns = "--exclude ./site/.env --exclude $PWD/site/a/ --exclude 'site/*' --exclude ./site";
-    workspace.run(&format!("$LH --store data import ./site {patterns}")).expect(0);
+    workspace.run(&format!("$LH init data; $LH --store data import ./site {patterns}")).expect(0);
     assert_eq!(workspace.run("$LH --store data ls").expect(0).stdout, "b/.env\n");
 }
 
 #[test]
 fn replaced_value_keeps_its_attributes_except_for_checksums() {
-    let workspace = Workspace::new("mkdir in; echo new > in/k");
+    let workspace = Workspace::new("$LH init data; mkdir in; echo new > in/k");
     for replace in ["import in --replace", "update k -- echo new"] {
         let put = "put k old --attribute content-type=text/css --attribute s3.checksum=crc32:AAAAAA==";
         let script =
@@ -252,14 +273,14 @@ fn replaced_value_keeps_its_attributes_except_for_checksums() {
 fn pattern_for_a_folder_with_the_name_of_the_directory_wins() {
     let workspace =
         Workspace::new("mkdir -p shop/static shop/shop/static; touch shop/static/a shop/shop/static/b");
-    workspace.run("$LH --store data import shop --exclude shop/static").expect(0);
+    workspace.run("$LH init data; $LH --store data import shop --exclude shop/static").expect(0);
     assert_eq!(workspace.run("$LH --store data ls").expect(0).stdout, "static/a\n");
 }
 
 #[test]
 fn import_drops_the_encoding_of_the_replaced_value() {
-    let workspace = Workspace::new("mkdir in; echo new > in/k");
-    workspace.run("$LH --store data put k old --attribute content-encoding=gzip").expect(0);
+    let workspace = Workspace::new("$LH init data; mkdir in; echo new > in/k");
+    workspace.run("$LH init data; $LH --store data put k old --attribute content-encoding=gzip").expect(0);
     workspace.run("$LH --store data import in --replace").expect(0);
     assert!(!workspace.run("$LH --store data stat k").expect(0).stdout.contains("gzip"));
 }

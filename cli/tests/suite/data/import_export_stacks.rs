@@ -5,7 +5,7 @@ use crate::support::workspace::{ENCRYPTED, Workspace, workspace};
 #[test]
 #[cfg(target_os = "linux")]
 fn export_of_a_partition_warns() {
-    let workspace = workspace(r#"stack stack.toml "{ partitions = ['a', 'b'] }"; $LH put key 1"#);
+    let workspace = workspace(r#"stack stack.toml "{ partitions = ['a', 'b'] }"; $LH init; $LH put key 1"#);
     assert!(workspace.run("$LH --store a export part").expect(0).stderr.contains("can lack values"));
     assert!(!workspace.run("$LH export whole").expect(0).stderr.contains("can lack values"));
 }
@@ -13,7 +13,7 @@ fn export_of_a_partition_warns() {
 #[test]
 fn export_writes_into_no_other_store() {
     let workspace = workspace(
-        r#"stack stack.toml "'data'"; $LH put a new; $LH put other/a new; mkdir files; $LH --store files/other put a old"#,
+        r#"stack stack.toml "'data'"; $LH init; $LH put a new; $LH put other/a new; mkdir files; $LH init files/other; $LH --store files/other put a old"#,
     );
     for directory in ["files/other", "files/other/inner"] {
         workspace.run(&format!("$LH export {directory} --replace")).expect_error(2, "is a store");
@@ -37,8 +37,8 @@ fn import_and_export_skip_the_files_of_their_database() {
 fn import_by_url_leaves_encoded_values() {
     let workspace = workspace(
         r#"stack stack.toml "'data'" "$secret"; stack small.toml "'small'" "$lz4"; mkdir files; yes | head -n 9999 > files/a
-        $LH --store other import files
-        $LH import files; $LH maintain; $LH --store small.toml import files"#,
+        $LH init other; $LH --store other import files
+        $LH init; $LH import files; $LH maintain; $LH init small.toml; $LH --store small.toml import files"#,
     );
     let before = workspace.files();
     assert!(
@@ -50,7 +50,8 @@ fn import_by_url_leaves_encoded_values() {
 
 #[test]
 fn export_without_a_layer_warns() {
-    let workspace = Workspace::new(&format!("{ENCRYPTED}; encrypted stack.toml fs:data 1; $LH put a 1"));
+    let workspace =
+        Workspace::new(&format!("{ENCRYPTED}; encrypted stack.toml fs:data 1; $LH init; $LH put a 1"));
     assert!(workspace.run("$LH --store data export files").expect(0).stderr.contains("layer encrypt"));
 }
 
@@ -58,7 +59,7 @@ fn export_without_a_layer_warns() {
 fn transfer_replaces_nothing_with_its_stored_form() {
     for layer in ["$secret", "$lz4"] {
         let workspace = workspace(&format!(
-            r#"stack stack.toml "'data'" "{layer}"; yes | head -9000 > value; $LH put a @value
+            r#"stack stack.toml "'data'" "{layer}"; yes | head -9000 > value; $LH init; $LH put a @value
             $LH --store data export files"#
         ));
         assert!(workspace.run("$LH import files --replace").expect(1).stderr.contains("without the layer"));
@@ -72,7 +73,7 @@ fn transfer_replaces_nothing_with_its_stored_form() {
 fn import_of_a_new_key_in_its_stored_form_warns() {
     let workspace = workspace(
         r#"stack old.toml "'old'" "$lz4"; stack stack.toml "'new'" "$lz4"
-        seq 2000 > value; $LH --store old.toml put a @value; $LH --store old export files || true"#,
+        seq 2000 > value; $LH init; $LH init old.toml; $LH --store old.toml put a @value; $LH --store old export files || true"#,
     );
     assert!(workspace.run("$LH import files").expect(0).stderr.contains("without the layer compress"));
 }

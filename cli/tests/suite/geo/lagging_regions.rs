@@ -9,7 +9,7 @@ fn lagging_region(layer: &str, keys: &str) -> Workspace {
     workspace(&format!(
         r#"regions="[{{ name = 'us', url = 'us', keys = 'a' }}, {{ name = 'eu', url = 'eu' }}]"
         for at in eu us; do stack $at.toml "{{ region = '$at', write-anywhere = 'm/*', regions = $regions }}" "{layer}"; done
-        cp eu.toml stack.toml; $LH put a old; $LH maintain; $LH snapshot create backup
+        cp eu.toml stack.toml; $LH init; $LH put a old; $LH maintain; $LH snapshot create backup
         mv eu away; for key in {keys}; do $LH --store us.toml put $key new; done; mv away eu"#
     ))
 }

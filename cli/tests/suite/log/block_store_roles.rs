@@ -17,7 +17,7 @@ fn block_store_outlasts_the_working_directory() {
 #[test]
 fn adopted_trial_restore_can_have_block_stores() {
     let workspace = workspace(
-        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH maintain; rm -r data
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH init; $LH put a 1; $LH maintain; rm -r data
         $LH mirror restore new replica; $LH adopt new; $LH --store new log create jobs --block-store blocks"#,
     );
     workspace.run("$LH maintain new; $LH check new").expect(0);
@@ -80,7 +80,7 @@ fn encrypted_block_store_is_replaced_after_a_change() {
     {
         let workspace = workspace(&format!(
             r#"stack stack.toml "'data'"; stack old.toml "'blocks'" "$secret"; stack new.toml "{store}" "$secret"
-            $LH log create jobs --block-store old.toml; seq 3 | $LH log append jobs; $LH maintain; $LH {change}"#
+            $LH init; $LH log create jobs --block-store old.toml; seq 3 | $LH log append jobs; $LH maintain; $LH {change}"#
         ));
         assert!(workspace.run("$LH check").expect(4).stderr.contains("--replace"));
         workspace.run("$LH log repair jobs --replace old.toml new.toml && $LH check --read").expect(0);
@@ -96,7 +96,7 @@ fn encrypted_store_with_blocks_can_be_combined() {
     ] {
         let workspace = workspace(&format!(
             r#"stack blocks.toml "'blocks'" "$secret"; stack stack.toml "'data'" "$secret"
-            $LH log create jobs --block-store blocks.toml; seq 3 | $LH log append jobs; $LH maintain
+            $LH init; $LH log create jobs --block-store blocks.toml; seq 3 | $LH log append jobs; $LH maintain
             stack stack.toml "{store}" "$secret""#
         ));
         workspace.run("$LH init; $LH log repair jobs --adopt; $LH maintain; $LH check --read").expect(0);

@@ -183,6 +183,6 @@ fn sample_is_read_repaired_and_continued() {
     assert_eq!(stores.run("log consume jobs --group sum --ttl 10m --count 1 -- cat").expect(0).stdout, "3");
     stores.run("log trim jobs --before 1").expect(0);
     stores.run("log compact jobs").expect(0);
-    let offset = stores.run("get _cluster/logs/jobs/0/groups/sum/offsets/0").expect(0).stdout;
+    let offset = stores.run("get --unfenced _cluster/logs/jobs/0/groups/sum/offsets/0").expect(0).stdout;
     assert!(offset.contains(r#""offset":3,"attempts":0,"state":"3""#), "{offset}");
 }

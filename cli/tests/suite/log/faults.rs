@@ -16,7 +16,7 @@ async fn directory_keeps_each_message_once() {
 async fn sqlite_keeps_each_message_once() {
     let directory = tempfile::tempdir().unwrap();
     let url = format!("sqlite:{}/log.db?durable=false", directory.path().display());
-    check(&leasehold::open(&url).await.unwrap()).await;
+    check(&leasehold::create(&url).await.unwrap()).await;
 }
 
 #[tokio::test]

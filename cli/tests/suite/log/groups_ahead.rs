@@ -5,7 +5,7 @@ use crate::support::workspace::{Workspace, workspace};
 /// The store `clone` has the messages from before those that its group has committed.
 fn with_torn_clone() -> Workspace {
     workspace(
-        r#"stack stack.toml "'data'"; seq 3 | $LH log append jobs; $LH maintain; cp -a data clone
+        r#"stack stack.toml "'data'"; $LH init; seq 3 | $LH log append jobs; $LH maintain; cp -a data clone
         seq 5 | $LH log append jobs; $LH log move-group jobs g --to end
         groups=_cluster%/logs%/jobs%/0%; cp -a data/$groups/groups% clone/$groups"#,
     )

@@ -5,7 +5,7 @@ use crate::support::workspace::workspace;
 #[test]
 fn cut_keeps_the_later_of_two_histories() {
     let workspace = workspace(
-        r#"stack stack.toml "'data'"; echo 1 | $LH log append jobs; $LH maintain; cp -a data lost
+        r#"stack stack.toml "'data'"; $LH init; echo 1 | $LH log append jobs; $LH maintain; cp -a data lost
         echo 2 | $LH --store lost log append jobs; $LH maintain lost; seq 3 4 | $LH log append jobs; $LH maintain
         key=$($LH --store lost ls --all | grep /segments/ | tail -1); $LH --store lost get $key | $LH put $key - --force"#,
     );
@@ -16,7 +16,7 @@ fn cut_keeps_the_later_of_two_histories() {
 #[test]
 fn dry_run_shows_the_cut_before_a_lost_resize() {
     let workspace = workspace(
-        r#"stack stack.toml "'data'"; for n in 1 2 3; do echo $n | $LH log append jobs; done
+        r#"stack stack.toml "'data'"; for n in 1 2 3; do $LH init; echo $n | $LH log append jobs; done
         log=_cluster/logs/jobs; $LH get $log/settings > settings; $LH log resize jobs 2
         seq 9 | $LH log append jobs; $LH put $log/settings @settings --force
         $LH del $($LH ls --all $log/0/0/slots/ | head -1) --force"#,
@@ -30,7 +30,7 @@ fn dry_run_shows_the_cut_before_a_lost_resize() {
 fn cut_refuses_a_block_store_without_its_layer() {
     let workspace = workspace(
         r#"stack stack.toml "'data'"; stack blocks.toml "'blocks'" "$lz4"; yes aaaaaaaa | head -900 > messages
-        $LH log create jobs --block-store blocks.toml; $LH log append jobs < messages; $LH maintain
+        $LH init; $LH log create jobs --block-store blocks.toml; $LH log append jobs < messages; $LH maintain
         mv blocks.toml correct; stack blocks.toml "'blocks'""#,
     );
     workspace.run("$LH log repair jobs --cut").expect_error(2, "through the layer compress");

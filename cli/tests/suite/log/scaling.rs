@@ -4,7 +4,7 @@ use serde_json::json;
 
 use crate::support::workspace::Workspace;
 
-const LOG: &str = r#"echo 'store = "fs:data?durable=false"' > stack.toml; $LH log create jobs"#;
+const LOG: &str = r#"echo 'store = "fs:data?durable=false"' > stack.toml; $LH init; $LH log create jobs"#;
 const SCALING: &str = "$LH log scaling jobs --min-partitions 2 --max-partitions 4 --max-rate 100";
 
 #[test]
@@ -50,7 +50,7 @@ fn show_and_maintain_print_the_reason_of_a_resize() {
 fn lower_limit_needs_force_only_for_unread_messages() {
     let workspace = Workspace::new(
         r#"echo 'store = "fs:data?durable=false"' > stack.toml
-         $LH log create jobs --partitions 4 --max-size 8KiB
+         $LH init; $LH log create jobs --partitions 4 --max-size 8KiB
          $LH log scaling jobs --max-partitions 4 --max-rate 1000
          for round in 1 2 3 4; do
            for key in $(seq 16); do head -c 150 /dev/urandom | base64 -w0 | $LH log append jobs --key $key; done

@@ -7,7 +7,7 @@ use crate::support::workspace::workspace;
 fn one_store_of_a_route_changes_no_log() {
     let workspace = workspace(
         r#"stack stack.toml "[{ keys = '**/segments/**', url = 'far' }, { url = 'data' }]"
-        seq 3 | $LH log append jobs; $LH maintain; echo 4 | $LH log append jobs"#,
+        $LH init; seq 3 | $LH log append jobs; $LH maintain; echo 4 | $LH log append jobs"#,
     );
     for command in ["repair jobs --cut", "compact jobs", "trim jobs --before 1 --force"] {
         workspace.run(&format!("$LH --store data log {command}")).expect_error(2, "use the stack file");

@@ -7,7 +7,7 @@ use crate::support::workspace::workspace;
 fn store_that_a_migration_has_encrypted_is_tiered_by_another() {
     let workspace = workspace(
         r#"stack new.toml "'new'" "$secret"; stack wrong.toml "{ hot = 'new', cold = 'cold' }" "$secret"
-        sed s/new/hot/ wrong.toml > stack.toml; $LH --store old put a 1; $LH migrate old new.toml --offline"#,
+        sed s/new/hot/ wrong.toml > stack.toml; $LH init old; $LH --store old put a 1; $LH migrate old new.toml --offline"#,
     );
     workspace.run("$LH init wrong.toml").expect_error(4, "into new stores with `leasehold migrate`");
     workspace.run("$LH migrate new.toml stack.toml --offline; $LH get a; $LH maintain").expect(0);
@@ -19,7 +19,7 @@ fn namespace_follows_the_migration_of_an_outer_one() {
         let workspace = workspace(&format!(
             r#"within() {{ echo "{{ namespace = {{ name = '$1' }} }}"; }}
             stack old.toml "'data'" "$(within prod)"; stack new.toml "'new'" "$(within prod)"
-            stack stack.toml "'data'" "{layers}"; $LH put a 1; $LH migrate old.toml new.toml --offline"#
+            stack stack.toml "'data'" "{layers}"; $LH init; $LH put a 1; $LH migrate old.toml new.toml --offline"#
         ));
         for write in ["put a 2", "ids allocate orders 1"] {
             workspace.run(&format!("$LH {write}")).expect_error(2, "accepts no writes");

@@ -26,10 +26,10 @@ fn new_store_has_the_role_of_its_migration() {
 #[test]
 fn old_store_that_is_created_again_stops_no_program() {
     let nested = after_migration(MIRROR, "");
-    nested.run("$LH --store old put b 1; $LH stat a; $LH maintain; $LH check --read").expect(0);
+    nested.run("$LH init old; $LH --store old put b 1; $LH stat a; $LH maintain; $LH check --read").expect(0);
     let alone = workspace(
         r#"stack stack.toml "{ old = 'old', new = 'new' }"
-        $LH --store old put a 1; $LH migrate old new --offline; rm -r old; $LH init old"#,
+        $LH init old; $LH --store old put a 1; $LH migrate old new --offline; rm -r old; $LH init old"#,
     );
     alone.run("$LH stat a").expect(0);
     alone.run("$LH --store old put b 1; $LH stat a").expect(2);

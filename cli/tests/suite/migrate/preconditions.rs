@@ -9,7 +9,7 @@ fn new_store_hides_no_record_before_the_copy() {
         let workspace = workspace(&format!(
             r#"for name in old new; do stack $name.toml "'$name'" "{layers}"; done
             stack stack.toml "{{ old = 'old', new = 'new' }}" "{layers}"
-            $LH --store old.toml incr n; $LH init new; $LH put a 1"#
+            $LH init old.toml; $LH --store old.toml incr n; $LH init new; $LH init; $LH put a 1"#
         ));
         for command in ["ids allocate s 1", "log append jobs < key", "incr n", "lock job -- true"] {
             workspace
@@ -25,7 +25,7 @@ fn new_store_hides_no_record_before_the_copy() {
 #[cfg(target_os = "linux")]
 fn timer_of_a_cancelled_migration_combines_nothing() {
     let workspace = workspace(
-        r#"stack stack.toml "{ old = 'old', new = 'new' }"; $LH --store old log create jobs --block-store blocks
+        r#"stack stack.toml "{ old = 'old', new = 'new' }"; $LH init old; $LH --store old log create jobs --block-store blocks
         $LH migrate old new; $LH migrate old new --release"#,
     );
     workspace.run("$LH --store old put a 1; rm -r new; $LH init new").expect(0);

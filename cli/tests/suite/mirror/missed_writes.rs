@@ -17,10 +17,14 @@ fn replica_that_refuses_a_segment_keeps_its_slots() {
 #[cfg(feature = "sqlite")]
 fn waiting_writer_acknowledges_nothing_that_a_replica_lacks() {
     for (layers, keys, command) in [
-        ("", "%/slots/%", "echo 1 | $LH log append jobs"),
+        ("", "%/slots/%", "$LH init; echo 1 | $LH log append jobs"),
         ("", "%/pool", "$LH ids allocate a 1"),
         ("", "%locks/a", "$LH lock -n a -- true"),
-        ("", "%/catalog", "$LH --store source put a 1; $LH --store source snapshot create stack.toml"),
+        (
+            "",
+            "%/catalog",
+            "$LH init source; $LH --store source put a 1; $LH --store source snapshot create stack.toml",
+        ),
         ("{ atomic = {} }", "%/commits/%", "$LH transact --put a 1 --put b 2"),
     ] {
         let workspace = workspace(&format!(
@@ -36,10 +40,10 @@ fn waiting_writer_acknowledges_nothing_that_a_replica_lacks() {
 #[test]
 #[cfg(feature = "sqlite")]
 fn repeated_copy_waits_for_the_replica_of_an_equal_value() {
-    for command in ["$LH import files", "$LH snapshot restore backup"] {
+    for command in ["$LH init; $LH import files", "$LH snapshot restore backup"] {
         let workspace = workspace(&format!(
             r#"stack stack.toml "{{ home = 'data', copies = ['sqlite:replica.db'], wait-for-copies = true }}"
-            $LH --store old put a 1; $LH --store old export files; $LH --store old snapshot create backup
+            $LH init old; $LH --store old put a 1; $LH --store old export files; $LH --store old snapshot create backup
             $LH init; {}"#,
             refuse("a")
         ));
@@ -65,7 +69,7 @@ fn replica_of_a_replica_receives_the_writes_of_a_command() {
 fn change_of_routes_reports_a_replica_without_the_moved_values() {
     let workspace = workspace(&format!(
         r#"stack mirror.toml "{{ home = 'added', copies = ['sqlite:replica.db'] }}"; $LH init mirror.toml; {}
-        stack stack.toml "[{{ keys = 'moved', url = 'mirror.toml' }}, {{ url = 'data' }}]"; $LH --store data put moved 1"#,
+        stack stack.toml "[{{ keys = 'moved', url = 'mirror.toml' }}, {{ url = 'data' }}]"; $LH init data; $LH --store data put moved 1"#,
         refuse("moved")
     ));
     let outcome = workspace.run("$LH routes change data stack.toml").expect(0);
@@ -85,7 +89,7 @@ fn refuse(pattern: &str) -> String {
 fn failed_part_of_a_primary_stops_no_other_key() {
     let workspace = workspace(
         r#"stack parts.toml "[{ keys = 'u/**', url = 'second' }, { url = 'first' }]"
-        stack stack.toml "{ home = 'parts.toml', copies = ['replica'] }"; $LH put u/a 1; $LH maintain"#,
+        stack stack.toml "{ home = 'parts.toml', copies = ['replica'] }"; $LH init; $LH put u/a 1; $LH maintain"#,
     );
     workspace.run("mv second away; $LH put b 2; $LH --store replica get b").expect(0);
 }

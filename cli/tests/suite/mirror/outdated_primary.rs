@@ -34,6 +34,7 @@ fn refused_primary_compacts_no_log() {
 #[test]
 fn outdated_repository_is_not_pruned() {
     let create = "$LH --store source snapshot create stack.toml";
-    let workspace = set_back(&format!("$LH --store source put a 1; {create}; {create}"), "$LH maintain");
+    let workspace =
+        set_back(&format!("$LH init source; $LH --store source put a 1; {create}; {create}"), "$LH maintain");
     workspace.run("$LH snapshot prune stack.toml --keep 1").expect_error(2, "old copy");
 }

@@ -14,7 +14,7 @@ fn only_a_regular_sync_empties_the_trash() {
         "rm -r data; mv old data; $LH mirror run --accept-older-home",
     ] {
         let workspace = workspace(
-            r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH put lost 1; $LH maintain
+            r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH init; $LH put a 1; $LH put lost 1; $LH maintain
             rm data/lost; cp -a data old; $LH maintain --grace 30d"#,
         );
         let is_kept_after = |command: &str| {
@@ -30,7 +30,7 @@ fn only_a_regular_sync_empties_the_trash() {
 fn sync_without_the_key_writes_no_plain_sequence() {
     let workspace = workspace(
         r#"stack stack.toml "{ home = 'data', copies = ['replica'] }" "$secret"; head -1 stack.toml > timer.toml
-        $LH put a 1; $LH maintain; cp -al data image; $LH ids allocate orders 5; $LH maintain
+        $LH init; $LH put a 1; $LH maintain; cp -al data image; $LH ids allocate orders 5; $LH maintain
         rm -r data/*; cp -al image/* data; $LH mirror run timer.toml --accept-older-home"#,
     );
     workspace.run("$LH adopt; $LH ids allocate orders 5").expect(0);
@@ -40,7 +40,7 @@ fn sync_without_the_key_writes_no_plain_sequence() {
 fn replaced_primary_overwrites_nothing_in_the_replica() {
     let workspace = workspace(
         r#"for at in old new; do stack $at.toml "{ home = '$at', copies = ['replica'], wait-for-copies = true }"; done
-        $LH --store old.toml log create jobs; $LH maintain old.toml; mkfifo input output
+        $LH init old.toml; $LH --store old.toml log create jobs; $LH maintain old.toml; mkfifo input output
         $LH --store old.toml log append jobs --positions < input > output 2> errors & exec 7> input 8< output
         echo first >&7; read _ <&8
         $LH mirror restore new.toml --force 7>&-; echo new | $LH --store new.toml log append jobs
@@ -53,7 +53,7 @@ fn replaced_primary_overwrites_nothing_in_the_replica() {
 fn quiet_sync_reports_the_values_that_the_primary_has_lost() {
     let workspace = Workspace::new(
         r#"echo 'store = { home = "fs:data", copies = ["fs:replica"] }' > stack.toml
-        $LH put a 1; $LH put b 2; $LH maintain; rm data/a"#,
+        $LH init; $LH put a 1; $LH put b 2; $LH maintain; rm data/a"#,
     );
     assert!(workspace.run("$LH maintain -q").expect(0).stderr.contains("in the trash"));
 }
@@ -62,7 +62,7 @@ fn quiet_sync_reports_the_values_that_the_primary_has_lost() {
 fn link_or_foreign_name_fails_syncs_and_snapshots() {
     for change in ["mv data/a moved; ln -s ../moved data/a", r#"touch "data/$(printf '\377')""#] {
         let workspace = workspace(&format!(
-            r#"stack stack.toml "{{ home = 'data', copies = ['replica'] }}"; $LH put a 1; $LH put b 1; {change}"#
+            r#"stack stack.toml "{{ home = 'data', copies = ['replica'] }}"; $LH init; $LH put a 1; $LH put b 1; {change}"#
         ));
         workspace.run("$LH snapshot create backup").expect(4);
         workspace.run("$LH mirror run").expect(4);

@@ -46,7 +46,7 @@ fn tier_run_frees_a_full_hot_disk() {
     let Some(disk) = Mounted::new("tmpfs", "size=4m") else { return };
     let workspace = crate::support::workspace::Workspace::new(&format!(
         "echo \"store = {{ hot = '{0}', cold = 'cold', min-idle = '0s' }}\" > stack.toml
-        for key in a b c d; do head -c 500000 /dev/zero | $LH put $key -; done
+        $LH init; for key in a b c d; do head -c 500000 /dev/zero | $LH put $key -; done
         cat /dev/zero > {0}/.leasehold/filler || true",
         disk.path().display()
     ));

@@ -30,7 +30,7 @@ fn second_change_of_routes_moves_no_inner_store() {
         r#"stack inner.toml "'shared'" "$app"; seq 2000 > value
         stack stack.toml "{ hot = 'data', cold = 'inner.toml', min-idle = '0s', min-bytes = '2KiB' }"
         stack first.toml "[{ keys = 'wal/**', url = 'fast' }, { url = 'shared' }]"
-        sed s,wal,app/a, first.toml > second.toml; $LH put a @value; $LH maintain; $LH routes change shared first.toml"#,
+        sed s,wal,app/a, first.toml > second.toml; $LH init; $LH put a @value; $LH maintain; $LH routes change shared first.toml"#,
     );
     workspace.run("$LH routes change first.toml second.toml").expect_error(2, "would not find the keys");
     workspace.run("$LH get a | cmp - value").expect(0);
@@ -40,7 +40,7 @@ fn second_change_of_routes_moves_no_inner_store() {
 fn route_around_a_repository_or_blocks_stops_no_job() {
     let workspace = workspace(
         r#"stack stack.toml "'data'"; stack backup.toml "'backup'" "$app"; stack blocks.toml "'blocks'" "$app"
-        $LH log create jobs --block-store blocks.toml; seq 3 | $LH log append jobs; $LH snapshot create backup.toml
+        $LH init; $LH log create jobs --block-store blocks.toml; seq 3 | $LH log append jobs; $LH snapshot create backup.toml
         for store in backup blocks; do
             stack route.toml "[{ keys = 'wal/**', url = 'fast-$store' }, { url = '$store' }]"
             $LH routes change $store route.toml
@@ -54,7 +54,7 @@ fn route_around_a_repository_or_blocks_stops_no_job() {
 #[test]
 fn route_moves_no_repository_out_of_its_bucket() {
     let bucket = Bucket::start();
-    let workspace = Workspace::new("$LH --store other put a 1");
+    let workspace = Workspace::new("$LH init other; $LH --store other put a 1");
     let run = |script: &str| workspace.run(&format!("{}; {script}", bucket.shell_settings()));
     run(r#"echo 'store = [{ keys = "wal/**", url = "fast" }, { url = "s3://tests/all" }]' > stack.toml
         $LH init; $LH --store other snapshot create s3://tests/all/backup; sed s/all/new/ stack.toml > new.toml"#)
@@ -68,7 +68,7 @@ fn route_of_one_namespace_moves_no_other_keys() {
         r#"echo 'store = "fs:data"' > stack.toml
         echo 'store = [{ keys = "x/a", url = "fs:one" }, { url = "fs:two" }]' | tee all.toml > new.toml
         echo 'layer = [{ namespace = { name = "x" } }]' | tee -a stack.toml >> new.toml
-        $LH put a 1; $LH routes change stack.toml new.toml -n; $LH --store data put y/a 2"#,
+        $LH init; $LH put a 1; $LH routes change stack.toml new.toml -n; $LH init data; $LH --store data put y/a 2"#,
     );
     workspace.run("$LH routes change stack.toml new.toml").expect_error(2, "\"y/a\" is in another one");
     workspace
@@ -79,9 +79,9 @@ fn route_of_one_namespace_moves_no_other_keys() {
 #[test]
 fn route_that_could_not_read_the_values_is_refused() {
     let workspace = Workspace::new(&format!(
-        r#"{ENCRYPTED}; encrypted stack.toml fs:secret 1; encrypted keys.toml fs:secret 2; $LH put a 1
+        r#"{ENCRYPTED}; encrypted stack.toml fs:secret 1; encrypted keys.toml fs:secret 2; $LH init; $LH put a 1
         printf 'store = "fs:data"\nlayer = [{{ compress = {{ codec = "lz4" }} }}]' > compressed.toml
-        $LH --store compressed.toml put b 2
+        $LH init compressed.toml; $LH --store compressed.toml put b 2
         echo 'store = [{{ keys = "a", url = "fs:one" }}, {{ url = "fs:data" }}]' > plain.toml
         sed s/data/two/ plain.toml | tee other-key.toml > wrong-key.toml
         tail -n 1 keys.toml >> other-key.toml; tail -n 1 stack.toml | sed s/key1/key2/ >> wrong-key.toml"#

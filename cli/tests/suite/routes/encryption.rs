@@ -8,7 +8,7 @@ fn workspace(script: &str) -> Workspace {
         r#"{ENCRYPTED}
         combined() {{ name=$1 store=$2; shift 2; encrypted $name URL "$@"; sed -i "1s/=.*/= $store/" $name; }}
         route="[{{ keys = 'a', url = 'other' }}, {{ url = 'data' }}]"
-        encrypted stack.toml data 1; $LH put a 1; $LH maintain
+        encrypted stack.toml data 1; $LH init; $LH put a 1; $LH maintain
         {script}"#
     ))
 }
@@ -34,22 +34,9 @@ fn adopted_route_is_no_clone_after_a_join() {
 }
 
 #[test]
-fn plain_replica_of_an_encrypted_primary_warns() {
-    let workspace = workspace(
-        r#"encrypted home.toml home 1; echo "store = { home = 'home.toml', copies = ['replica'] }" > stack.toml"#,
-    );
-    for command in ["init", "mirror set-copies"] {
-        assert!(
-            workspace.run(&format!("$LH {command}")).expect(0).stderr.contains("plain text"),
-            "{command}"
-        );
-    }
-}
-
-#[test]
-fn replica_below_two_encryptions_does_not_warn() {
+fn replica_below_two_encryptions_can_have_a_bare_url() {
     let workspace = workspace(
         r#"encrypted home.toml home 1; combined stack.toml "{ home = 'home.toml', copies = ['replica'] }" 2"#,
     );
-    assert!(!workspace.run("$LH init").expect(0).stderr.contains("plain text"));
+    workspace.run("$LH init").expect(0);
 }

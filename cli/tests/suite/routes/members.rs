@@ -3,7 +3,7 @@
 use crate::support::workspace::workspace;
 
 const ROUTE: &str = r#"stack new.toml "[{ keys = 'a', url = 'data' }, { url = 'other' }]"
-$LH --store data put a 1; $LH --store other put b 1"#;
+$LH init data; $LH init other; $LH --store data put a 1; $LH --store other put b 1"#;
 
 #[test]
 fn store_with_values_joins_a_route_with_a_warning() {
@@ -13,22 +13,19 @@ fn store_with_values_joins_a_route_with_a_warning() {
 
 #[test]
 fn missing_directory_accepts_a_large_value() {
-    let workspace =
-        workspace(&format!("{ROUTE}; rm -r other; head -c 68000000 /dev/zero | $LH --store data put b -"));
+    let workspace = workspace(&format!(
+        "{ROUTE}; rm -r other; $LH init data; head -c 68000000 /dev/zero | $LH --store data put b -"
+    ));
     workspace.run("$LH routes change data new.toml --dry-run; $LH migrate data new --dry-run").expect(0);
 }
 
 #[test]
 fn dry_run_refuses_a_path_that_cannot_become_a_store() {
     let workspace = workspace(
-        r#"stack stack.toml "'data'"; $LH put a 1; $LH snapshot create backup; mkdir full files; touch full/a files/a"#,
+        r#"stack stack.toml "'data'"; $LH init; $LH put a 1; $LH snapshot create backup; mkdir full files; touch full/a files/a"#,
     );
     for (path, reason) in [("no/parent", "parent directory"), ("full", "other files")] {
-        for command in [
-            "migrate data $new --offline",
-            "--store $new snapshot restore backup",
-            "--store $new import files",
-        ] {
+        for command in ["migrate data $new --offline", "--store $new snapshot restore backup"] {
             workspace.run(&format!("new={path}; $LH {command} --dry-run")).expect_error(2, reason);
         }
     }

@@ -29,7 +29,8 @@ fn jobs_name_what_is_behind_a_server() {
     for command in ["maintain", "check", "rekey"] {
         assert!(output(command).contains("behind a server"), "{command}");
     }
-    assert!(output("snapshot create backup").contains("can have old values"));
+    site.write("backup.toml", &format!("store = 'backup'\n{layer}"));
+    assert!(output("snapshot create backup.toml").contains("can have old values"));
 }
 
 #[test]
@@ -41,6 +42,7 @@ fn snapshot_through_an_encrypting_server_makes_no_clone() {
         "server.toml",
         "store = 'data'\nlayer = [{ encrypt = { keys = [{ id = '1', file = 'key' }] } }]",
     );
+    site.run("init server.toml").expect(0);
     site.run("--store server.toml put a 1").expect(0);
     site.run("init backup").expect(0);
     site.write("tokens.toml", &token("secret", "read-write"));
@@ -53,6 +55,7 @@ fn snapshot_through_an_encrypting_server_makes_no_clone() {
 #[test]
 fn replica_inside_its_primary_is_refused_through_a_server() {
     let site = Site::new();
+    site.run("init data").expect(0);
     site.run("--store data put a 1").expect(0);
     site.write("tokens.toml", &token("secret", "read-write"));
     let (_server, address) = site.start("serve store --store data --listen 127.0.0.1:0 --tokens tokens.toml");
@@ -68,6 +71,7 @@ fn snapshot_reuses_no_value_for_which_a_server_lacked_a_layer() {
     let site = Site::new();
     site.write("right.toml", "store = 'data'\nlayer = [{ compress = { codec = 'lz4' } }]");
     let value = "1".repeat(2_000);
+    site.run("init right.toml").expect(0);
     site.run(&format!("--store right.toml put a {value}")).expect(0);
     site.run("init backup").expect(0);
     site.write("tokens.toml", &token("secret", "read-write"));

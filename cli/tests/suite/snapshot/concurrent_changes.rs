@@ -14,7 +14,7 @@ fn saved_store(store: &str, layers: &str) -> Workspace {
     workspace(&format!(
         r#"stack stack.toml "{store}" "{layers}"; stack repo.toml "'backup'" "{layers}"; mkdir -p files/a files/z
         for i in $(seq 60); do echo $i > files/a/$i; echo $i > files/z/$i; done
-        $LH import files; $LH snapshot create repo.toml"#
+        $LH init; $LH import files; $LH snapshot create repo.toml"#
     ))
 }
 

@@ -5,7 +5,7 @@ use crate::support::workspace::{Workspace, workspace};
 /// Runs `saved`, creates a snapshot, runs `later`, and removes the settings of the log.
 fn lose_settings(saved: &str, later: &str) -> Workspace {
     workspace(&format!(
-        r#"stack stack.toml "'data'"; add() {{ for text; do echo $text | $LH log append jobs; done; }}
+        r#"stack stack.toml "'data'"; $LH init; add() {{ for text; do echo $text | $LH log append jobs; done; }}
         {saved}; $LH snapshot create backup; {later}; $LH del _cluster/logs/jobs/settings --force"#
     ))
 }

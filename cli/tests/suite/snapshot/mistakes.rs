@@ -18,10 +18,12 @@ fn encrypted(store: &TestStore, digit: &str) -> String {
 #[test]
 fn snapshot_with_a_wrong_key_is_never_chosen_or_counted() {
     let (store, backup, new) = (TestStore::new(), TestStore::new(), TestStore::missing());
-    let (right, wrong, backup) = (encrypted(&store, "a"), encrypted(&store, "b"), &*backup.url());
+    let (right, wrong, file) =
+        (encrypted(&store, "a"), encrypted(&store, "b"), new.path().with_extension("toml"));
+    fs::write(&file, format!("store = {:?}", backup.url())).unwrap();
+    let backup = file.to_str().unwrap();
     store.run(["--config", &right, "put", "key", "secret"]).expect(0);
-    let created = store.run(["--config", &right, "snapshot", "create", backup, "--quiet"]).expect(0);
-    assert!(created.stderr.contains("as plain text"), "{created:?}");
+    store.run(["--config", &right, "snapshot", "create", backup]).expect(0);
     let failed = store.run(["--config", &wrong, "snapshot", "create", backup, "--json"]).expect(4).json();
     assert_eq!((&failed["complete"], &failed["missing"]["unreadable"]), (&false.into(), &1.into()));
     let id = failed["id"].as_str().unwrap();
@@ -114,8 +116,8 @@ fn internal_keys_of_a_namespace_need_force() {
 #[test]
 fn restore_over_a_damaged_sequence_blames_the_store() {
     let workspace = crate::support::workspace::workspace(
-        r#"stack stack.toml "'data'" "$secret"; $LH put a 1; $LH ids allocate orders 5
-        $LH snapshot create backup; truncate -s -1 "$(find data -name pool)""#,
+        r#"stack stack.toml "'data'" "$secret"; $LH init; $LH put a 1; $LH ids allocate orders 5
+        $LH snapshot create backup.toml; truncate -s -1 "$(find data -name pool)""#,
     );
     workspace.run("$LH snapshot restore backup --replace").expect_error(4, "restore into a new store");
 }

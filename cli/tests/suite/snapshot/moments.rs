@@ -47,7 +47,7 @@ async fn saved_number(repository: &SnapshotRepository, snapshot: &Snapshot) -> S
 
 /// Creates `count` snapshots of `stack.toml` while a writer runs.
 async fn check_snapshots(workspace: Workspace, count: usize) {
-    let open = async |name: &str| leasehold::open(workspace.path(name).to_str().unwrap()).await.unwrap();
+    let open = async |name: &str| leasehold::create(workspace.path(name).to_str().unwrap()).await.unwrap();
     let (store, is_done) = (open("stack.toml").await, Arc::new(AtomicBool::new(false)));
     fill(&store).await;
     let writer = tokio::spawn({
@@ -59,7 +59,7 @@ async fn check_snapshots(workspace: Workspace, count: usize) {
         }
     });
     let created =
-        workspace.run(&format!("for i in $(seq {count}); do $LH snapshot create backup --full; done"));
+        workspace.run(&format!("for i in $(seq {count}); do $LH snapshot create backup.toml --full; done"));
     is_done.store(true, Ordering::Relaxed);
     writer.await.unwrap();
     let created = created.expect(0);
@@ -117,7 +117,11 @@ fn other_store_with_transactions_gets_a_warning() {
     assert!(created.stderr.contains("cannot promise whole transactions"), "{created:?}");
     assert_eq!(created.json()["point_in_time"], false);
     assert!(
-        !workspace.run("$LH put a 1; $LH snapshot create backup").expect(0).stderr.contains("transactions")
+        !workspace
+            .run("$LH init; $LH put a 1; $LH snapshot create backup")
+            .expect(0)
+            .stderr
+            .contains("transactions")
     );
 }
 

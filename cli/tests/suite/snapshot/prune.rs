@@ -13,7 +13,7 @@ fn snapshots_with(workspace: &Workspace, values: u32) -> usize {
 #[test]
 fn snapshots_of_an_old_image_displace_no_history() {
     let workspace = workspace(
-        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH maintain; cp -al data old
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH init; $LH put a 1; $LH maintain; cp -al data old
         $LH put b 1; $LH maintain; $LH snapshot create backup > good; cp -al data new
         rm -r data/*; cp -al old/* data; $LH snapshot create backup
         rm -r data/*; cp -al new/* data; $LH snapshot create backup; $LH snapshot prune backup --keep 2"#,
@@ -24,8 +24,8 @@ fn snapshots_of_an_old_image_displace_no_history() {
 #[test]
 fn import_of_all_keys_takes_no_snapshots_over() {
     let workspace = workspace(
-        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH snapshot create backup
-        $LH export files --all; export LEASEHOLD_STORE=staging; $LH import files --force; $LH put b 1
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH init; $LH put a 1; $LH snapshot create backup
+        $LH export files --all; export LEASEHOLD_STORE=staging; $LH init; $LH import files --force; $LH put b 1
         $LH snapshot create backup; $LH snapshot create backup; $LH snapshot prune backup --keep 1"#,
     );
     let list = workspace.run("$LH snapshot list backup --json").stdout;
@@ -36,8 +36,9 @@ fn import_of_all_keys_takes_no_snapshots_over() {
 
 #[test]
 fn read_only_job_keeps_the_snapshots_of_an_old_clone_apart() {
-    let workspace =
-        workspace(r#"stack stack.toml "'data'"; stack job.toml "'data'" "{ read-only = {} }"; $LH put a 1"#);
+    let workspace = workspace(
+        r#"stack stack.toml "'data'"; stack job.toml "'data'" "{ read-only = {} }"; $LH init; $LH put a 1"#,
+    );
     let save = "$LH --store job.toml snapshot create backup";
     workspace.run(save).expect(0);
     let restored = workspace.run(&format!(
@@ -52,17 +53,18 @@ fn read_only_job_keeps_the_snapshots_of_an_old_clone_apart() {
 fn clone_of_hard_links_prunes_no_snapshot_of_its_original() {
     for (store, layer) in [("'data'", "$secret"), ("{ hot = 'data', cold = 'cold' }", "$app")] {
         let workspace = workspace(&format!(
-            r#"stack stack.toml "{store}" "{layer}"; $LH put a live; $LH maintain; $LH snapshot create backup
+            r#"stack stack.toml "{store}" "{layer}"; $LH init; $LH put a live; $LH maintain; $LH snapshot create backup.toml
             cp -al data clone; sed s/data/clone/ stack.toml > clone.toml; LEASEHOLD_STORE=clone.toml
-            $LH put a test; $LH snapshot create backup; $LH snapshot prune backup --keep 1"#
+            $LH put a test; $LH snapshot create backup.toml; $LH snapshot prune backup --keep 1"#
         ));
         assert_eq!(workspace.run("$LH snapshot list backup --json").expect(0).stdout.lines().count(), 2);
-        workspace.run("$LH maintain; $LH check --repository backup").expect(0);
+        workspace.run("$LH maintain; $LH check --repository backup.toml").expect(0);
     }
 }
 
 #[test]
 fn prune_takes_no_count_for_a_name() {
-    let workspace = workspace("$LH --store data put a 1; $LH --store data snapshot create backup");
+    let workspace =
+        workspace("$LH init data; $LH --store data put a 1; $LH --store data snapshot create backup");
     workspace.run("$LH --store data snapshot prune backup 7").expect_error(2, "--keep 7");
 }

@@ -6,7 +6,7 @@ use crate::support::workspace::{ENCRYPTED, Workspace};
 fn catalog_with_a_lost_key_of_staging_can_be_repaired() {
     let workspace = Workspace::new(&format!(
         "{ENCRYPTED}; encrypted old.toml fs:backup 1; encrypted new.toml fs:backup 2 1
-        $LH init backup; $LH --store data put a 1; $LH --store data snapshot create old.toml
+        $LH init backup; $LH init data; $LH --store data put a 1; $LH --store data snapshot create old.toml
         $LH --store staging snapshot restore old.toml"
     ));
     let created = workspace.run("$LH --store staging snapshot create new.toml").expect(0);

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use crate::support::workspace::Workspace;
 
-const THREE_SNAPSHOTS: &str = "$LH init backup; for n in 1 2 3; do $LH --store data put a $n; $LH --store data snapshot create backup; done";
+const THREE_SNAPSHOTS: &str = "$LH init backup; $LH init data; for n in 1 2 3; do $LH --store data put a $n; $LH --store data snapshot create backup; done";
 
 #[test]
 fn dry_run_shows_why_each_snapshot_stays() {

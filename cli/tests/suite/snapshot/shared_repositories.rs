@@ -10,7 +10,7 @@ const ROTATE: &str = r#"rotate() { sed -i 's/keys = \[/&{ id = "2", file = "next
 fn rekey_finds_an_old_key_under_another_id() {
     let workspace = workspace(&format!(
         r#"stack stack.toml "'data'" "$secret"; sed 's/data/backup/; s/"1"/"same"/' stack.toml > repo.toml
-        $LH put a 1; $LH snapshot create repo.toml; {ROTATE}; rotate stack.toml"#
+        $LH init; $LH put a 1; $LH snapshot create repo.toml; {ROTATE}; rotate stack.toml"#
     ));
     assert!(workspace.run("$LH rekey repo.toml").expect(1).stdout.contains("key \"same\" is needed by"));
     workspace.run(&format!("{ROTATE}; rotate repo.toml; $LH rekey repo.toml")).expect(0);
@@ -20,7 +20,7 @@ fn rekey_finds_an_old_key_under_another_id() {
 fn store_with_only_records_counts_as_empty() {
     for records in ["echo 1 | $LH log append jobs; $LH log delete jobs --force", "$LH maintain app.toml"] {
         let workspace = workspace(&format!(
-            r#"stack stack.toml "'data'"; stack app.toml "'data'" "$app"; $LH put app/a 1; {records}
+            r#"stack stack.toml "'data'"; stack app.toml "'data'" "$app"; $LH init; $LH put app/a 1; {records}
             $LH snapshot create backup; $LH del app/a"#
         ));
         workspace.run("$LH snapshot create backup").expect(0);

@@ -17,7 +17,7 @@ fn trial_restore_applies_no_layer_twice() {
     ] {
         let workspace = workspace(&format!(
             r#"stack stack.toml "{store}" "{layer}"; stack trial.toml "'trial'" "{layer}"
-            yes | head -n 5000 > lines; $LH put a @lines; $LH maintain"#
+            yes | head -n 5000 > lines; $LH init; $LH put a @lines; $LH maintain"#
         ));
         workspace.run(&format!("$LH {command} trial.toml other")).expect_error(2, "would apply again");
         workspace
@@ -31,7 +31,7 @@ fn recovered_values_of_atomic_are_not_encoded_twice() {
     let workspace = workspace(
         r#"tiers="{ hot = 'data', cold = 'cold', min-idle = '0s', min-bytes = '1KiB' }"; atomic='{ atomic = {} }'
         stack stack.toml "$tiers" "$atomic"; stack job.toml "$tiers"; stack new.toml "'new'" "$atomic"
-        seq 1000 | $LH put a -; $LH maintain; rm -r data; $LH tier recover"#,
+        $LH init; seq 1000 | $LH put a -; $LH maintain; rm -r data; $LH tier recover"#,
     );
     assert!(workspace.run("$LH --store job.toml snapshot create backup").stderr.contains("atomic"));
     workspace.run("$LH --store new.toml snapshot restore backup").expect_error(2, "without the layer atomic");
@@ -41,7 +41,7 @@ fn recovered_values_of_atomic_are_not_encoded_twice() {
 fn copies_find_a_missing_layer_after_many_small_values() {
     let workspace = workspace(
         r#"for name in old new; do stack $name.toml "'fs:$name?durable=false'" "$lz4"; done
-        mkdir files; (cd files; seq 1001 | xargs touch; yes | head -c 9000 > z); $LH --store old.toml import files
+        mkdir files; (cd files; seq 1001 | xargs touch; yes | head -c 9000 > z); $LH init old.toml; $LH --store old.toml import files
         stack stack.toml "{ old = 'old', new = 'new.toml' }""#,
     );
     assert!(workspace.run("$LH --store old export copy").stderr.contains("as the layer compress"));
@@ -53,7 +53,7 @@ fn further_compress_changes_no_small_record() {
     let commands = "$LH maintain; $LH ids allocate a 1; $LH lock a -- true; $LH log move-group a g --to end";
     let workspace = workspace(&format!(
         r#"stack stack.toml "'data'"; stack job.toml "'data'" "{{ compress = {{ codec = 'zstd', min-size = '64B' }} }}"
-        echo 1 | $LH log append a; {commands}; export LEASEHOLD_STORE=job.toml; {commands}"#
+        $LH init; echo 1 | $LH log append a; {commands}; export LEASEHOLD_STORE=job.toml; {commands}"#
     ));
     workspace.run(&format!("{commands}; $LH check --read")).expect(0);
 }
@@ -62,10 +62,10 @@ fn further_compress_changes_no_small_record() {
 fn job_with_another_key_leaves_no_identity() {
     let workspace = workspace(
         r#"stack stack.toml "'data'" "$secret"; sed 's/"1"/"old"/' stack.toml > job.toml
-        $LH put a 1; $LH ids allocate a 1"#,
+        $LH init; $LH put a 1; $LH ids allocate a 1"#,
     );
-    workspace.run("$LH --store job.toml snapshot create backup").expect(4);
-    workspace.run("$LH snapshot create backup; $LH check --repository backup").expect(0);
+    workspace.run("$LH --store job.toml snapshot create backup.toml").expect(4);
+    workspace.run("$LH snapshot create backup.toml; $LH check --repository backup.toml").expect(0);
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn command_without_compress_moves_and_cuts_nothing() {
     let workspace = workspace(
         r#"stack stack.toml "'data'" "$lz4"; stack one.toml "'one'" "$lz4"
         stack new.toml "[{ keys = 'a', url = 'one.toml' }, { url = 'two' }]"
-        yes | head -n 5000 > lines; $LH put a @lines; $LH log append jobs < lines"#,
+        yes | head -n 5000 > lines; $LH init; $LH put a @lines; $LH log append jobs < lines"#,
     );
     for command in ["routes change data new.toml", "--store data log repair jobs --cut"] {
         workspace.run(&format!("$LH {command}")).expect_error(2, "layer compress");
@@ -86,7 +86,7 @@ fn last_value_of_many_is_not_compressed_twice() {
     let workspace = workspace(
         r#"stack stack.toml "'fs:data?durable=false'" "$lz4"; stack new.toml "'new'" "$lz4"
         stack route.toml "[{ keys = 'z', url = 'new.toml' }, { url = 'data' }]"
-        mkdir files; cd files; touch $(seq 1100); yes | head -9000 > z; cd ..; $LH import files"#,
+        mkdir files; cd files; touch $(seq 1100); yes | head -9000 > z; cd ..; $LH init; $LH import files"#,
     );
     for command in ["migrate data new.toml --offline", "routes change data route.toml"] {
         workspace.run(&format!("$LH {command}")).expect_error(2, "a second time");
@@ -97,7 +97,7 @@ fn last_value_of_many_is_not_compressed_twice() {
 fn atomic_without_compress_wraps_no_stored_form() {
     let workspace = workspace(
         r#"atomic='{ atomic = {} }'; stack stack.toml "'data'" "$lz4, $atomic"; stack job.toml "'data'" "$atomic"
-        yes | head -9000 > value; $LH put a @value; $LH --store job.toml snapshot create backup"#,
+        yes | head -9000 > value; $LH init; $LH put a @value; $LH --store job.toml snapshot create backup"#,
     );
     workspace.run("$LH get a | cmp - value; rm -r data").expect(0);
     workspace.run("$LH --store job.toml snapshot restore backup").expect_error(2, "without atomic");
@@ -107,7 +107,7 @@ fn atomic_without_compress_wraps_no_stored_form() {
 #[test]
 fn value_damaged_below_atomic_can_be_replaced() {
     let workspace = workspace(
-        r#"stack stack.toml "'data'" "{ verify = {} }, { atomic = {} }"; $LH put a intact; $LH snapshot create backup"#,
+        r#"stack stack.toml "'data'" "{ verify = {} }, { atomic = {} }"; $LH init; $LH put a intact; $LH snapshot create backup"#,
     );
     for (repair, value) in
         [("snapshot restore backup --replace", "intact"), ("put a intact", "intact"), ("del a", "")]
@@ -126,7 +126,7 @@ fn trial_from_an_encrypted_store_warns_of_plain_text() {
     ] {
         let workspace = Workspace::new(&format!(
             r#"{ENCRYPTED}; encrypted other.toml other 1; echo "store = {{ {store} }}" > stack.toml
-            seq 200 | $LH put a -; $LH maintain"#
+            $LH init; seq 200 | $LH put a -; $LH maintain"#
         ));
         assert!(
             workspace.run(&format!("$LH {command} trial other.toml")).expect(0).stderr.contains("plain text")
@@ -139,7 +139,7 @@ fn job_without_the_key_continues_after_an_adoption() {
     for layers in ["$secret", "$secret, $app", "{ verify = {} }"] {
         let workspace = workspace(&format!(
             r#"stack stack.toml "'data'" "{layers}"; stack new.toml "'new'" "{layers}"
-            $LH put a 1; $LH adopt --skip-ids 100; $LH --store data snapshot create backup"#
+            $LH init; $LH put a 1; $LH adopt --skip-ids 100; $LH --store data snapshot create backup"#
         ));
         // The second restore must not lower the floor.
         for _ in 0..2 {

@@ -15,8 +15,9 @@ fn dry_run_combines_no_stores() {
     let own =
         ["migrate stack.toml blocks -n", "partitions plan", "tier run -n", "mirror run -n", "del -r a -n"];
     for (draft, own) in DRAFTS.into_iter().zip(own) {
-        let workspace =
-            workspace(&format!(r#"stack stack.toml "{draft}"; $LH --store data put a 1; $LH init new"#));
+        let workspace = workspace(&format!(
+            r#"stack stack.toml "{draft}"; $LH init data; $LH --store data put a 1; $LH init new"#
+        ));
         let before = workspace.files();
         for command in [own, "stack", "export files -n", "snapshot prune stack.toml --keep 1 -n"] {
             workspace.run(&format!("$LH {command}")).expect(0);
@@ -45,14 +46,14 @@ fn job_combines_no_used_store() {
 fn first_store_is_detached_only_with_all_partitions() {
     for layer in ["", "$secret"] {
         let workspace = workspace(&format!(
-            r#"stack alone.toml "'data'" "{layer}"; $LH --store alone.toml put a 1; $LH init new
-            stack stack.toml "{{ partitions = ['data', 'new'] }}" "{layer}"; $LH put b 2
-            stack divided.toml "{{ partitions = ['one', 'two'] }}"; for key in a b c d; do $LH --store divided.toml put $key 1; done"#
+            r#"stack alone.toml "'data'" "{layer}"; $LH init alone.toml; $LH --store alone.toml put a 1; $LH init new
+            stack stack.toml "{{ partitions = ['data', 'new'] }}" "{layer}"; $LH init; $LH put b 2
+            stack divided.toml "{{ partitions = ['one', 'two'] }}"; $LH init divided.toml; for key in a b c d; do $LH --store divided.toml put $key 1; done"#
         ));
         workspace.run("$LH detach one --force").expect_error(2, "only a part");
         workspace.run("$LH detach alone.toml --force").expect(0);
         let alone =
-            "export LEASEHOLD_STORE=alone.toml; $LH lock job -- $LH get b; $LH snapshot create backup";
+            "export LEASEHOLD_STORE=alone.toml; $LH lock job -- $LH get b; $LH snapshot create backup.toml";
         workspace.run(alone).expect(0);
         workspace.run("$LH put c 3").expect_error(2, "not combined with these other stores");
     }
@@ -61,8 +62,8 @@ fn first_store_is_detached_only_with_all_partitions() {
 #[test]
 fn change_of_routes_refuses_a_store_inside_another() {
     let workspace = workspace(
-        r#"stack moved.toml "{ old = 'old', new = 'data' }"; $LH --store old put a 1; $LH migrate old data --offline
-        $LH --store moved.toml put a 2; stack mirror.toml "{ home = 'other', copies = ['missing'] }"; $LH --store other put a 1
+        r#"stack moved.toml "{ old = 'old', new = 'data' }"; $LH init old; $LH --store old put a 1; $LH migrate old data --offline
+        $LH init moved.toml; $LH --store moved.toml put a 2; stack mirror.toml "{ home = 'other', copies = ['missing'] }"; $LH init other; $LH --store other put a 1
         for name in data moved.toml mirror.toml; do
             stack to-${name%.toml}.toml "[{ keys = 'b', url = 'fast' }, { url = '$name' }]"
         done"#,

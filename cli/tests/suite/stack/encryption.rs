@@ -28,7 +28,7 @@ keys() { printf '{ encrypt = { keys = ['; printf '{ id = "%s", file = "%s" },' "
 fn writes_with_the_right_encryption_print_no_warning() {
     for layers in ["", "$secret", "$(keys 1 key 2 other)"] {
         let workspace = workspace(&format!(
-            r#"{PRODUCTION} stack stack.toml "'data'" "{layers}"; $LH put b 1; $LH log create jobs; $LH maintain"#
+            r#"{PRODUCTION} stack stack.toml "'data'" "{layers}"; $LH init; $LH put b 1; $LH log create jobs; $LH maintain"#
         ));
         for write in WRITES {
             let outcome = workspace.run(&format!("$LH -q del -r new; $LH put a 1; $LH -q {write}"));
@@ -41,7 +41,7 @@ fn writes_with_the_right_encryption_print_no_warning() {
 fn encrypted_record_of_atomic_is_not_called_damaged() {
     let workspace = workspace(
         r#"atomic='{ atomic = {} }'; stack plain.toml "'data'" "$atomic"; stack stack.toml "'data'" "$secret, $atomic"
-        $LH put a 1"#,
+        $LH init; $LH put a 1"#,
     );
     workspace.run("$LH --store plain.toml put b 1").expect_error(4, "through the layer encrypt");
 }
@@ -49,7 +49,7 @@ fn encrypted_record_of_atomic_is_not_called_damaged() {
 #[test]
 fn store_whose_values_are_all_damaged_can_be_restored() {
     let workspace = workspace(
-        r#"stack stack.toml "'data'" "$secret"; $LH put a 1; $LH snapshot create backup; echo damaged > data/a"#,
+        r#"stack stack.toml "'data'" "$secret"; $LH init; $LH put a 1; $LH snapshot create backup.toml; echo damaged > data/a"#,
     );
     workspace.run("$LH snapshot restore backup --replace; test $($LH get a) = 1").expect(0);
 }

@@ -10,7 +10,7 @@ fn with_misplaced_compress() -> [Workspace; 2] {
         stack right.toml "[{ keys = 'a', url = 'one.toml' }, { url = 'two.toml' }]"
         sed s/one.toml/one/ right.toml > wrong.toml; $LH init wrong.toml"#,
     ]
-    .map(|stacks| workspace(&format!("{stacks}; cp right.toml stack.toml; yes | head -n 5000 > lines; $LH put b 1")))
+    .map(|stacks| workspace(&format!("{stacks}; cp right.toml stack.toml; yes | head -n 5000 > lines; $LH init; $LH put b 1")))
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn first_snapshot_with_a_misplaced_layer_is_not_reused() {
 fn migration_between_compressed_stores_runs_by_urls() {
     let workspace = workspace(
         r#"for name in old new; do stack $name.toml "'$name'" "$lz4"; done; yes | head -n 5000 > lines
-        stack stack.toml "{ old = 'old.toml', new = 'new.toml' }"; $LH --store old.toml put a @lines; $LH init"#,
+        stack stack.toml "{ old = 'old.toml', new = 'new.toml' }"; $LH init old.toml; $LH --store old.toml put a @lines; $LH init"#,
     );
     workspace.run("$LH migrate old new --offline; $LH --store new.toml get a | cmp - lines").expect(0);
 }
@@ -47,7 +47,7 @@ fn value_from_before_atomic_is_reported_and_blocks_no_other() {
     for (value, code) in [("@large", 2), ("1 --attribute owner=ada", 4)] {
         let workspace = workspace(&format!(
             r#"for name in stack new; do stack $name.toml "'$name'" '{{ atomic = {{}} }}'; done
-            head -c 5000000 /dev/zero > large; $LH --store stack put a {value}; $LH put b 2; $LH snapshot create backup"#
+            head -c 5000000 /dev/zero > large; $LH init stack; $LH --store stack put a {value}; $LH init; $LH put b 2; $LH snapshot create backup"#
         ));
         assert!(workspace.run("$LH check --repository backup").expect(1).stderr.contains("does not accept"));
         for flag in ["--dry-run", ""] {
@@ -69,7 +69,7 @@ fn error_does_not_advise_to_encrypt_a_record() {
 
 #[test]
 fn refused_snapshot_leaves_no_unfinished_one() {
-    let workspace = workspace(r#"stack stack.toml "'data'" "{ atomic = {} }"; $LH put a 1"#);
+    let workspace = workspace(r#"stack stack.toml "'data'" "{ atomic = {} }"; $LH init; $LH put a 1"#);
     workspace.run("$LH --store data snapshot create backup").expect_error(2, "Atomic");
     assert!(!workspace.run("$LH snapshot list backup").stdout.contains("unfinished"));
 }

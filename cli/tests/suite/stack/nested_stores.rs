@@ -7,7 +7,7 @@ fn hot_namespace() -> Workspace {
     workspace(
         r#"stack app.toml "'data'" "$app"; seq 100 > value
         stack stack.toml "{ hot = 'app.toml', cold = 'cold', min-idle = '0s', min-bytes = '64B' }"
-        $LH put a @value; $LH maintain"#,
+        $LH init; $LH put a @value; $LH maintain"#,
     )
 }
 
@@ -30,7 +30,7 @@ fn store_with_a_hot_namespace_is_not_combined() {
 #[test]
 fn live_migration_ends_only_after_the_hot_namespace_moved() {
     let workspace = hot_namespace();
-    let start = r#"echo "store = { old = 'data', new = 'new' }" > live.toml; $LH --store live.toml put b 1 > version 2>&1"#;
+    let start = r#"echo "store = { old = 'data', new = 'new' }" > live.toml; $LH init live.toml > created; $LH --store live.toml put b 1 > version 2>&1"#;
     workspace.run(&format!("{start}; $LH migrate data new --offline")).expect_error(2, "is the hot store");
     workspace.run("sed -i s/app.toml/hot/ stack.toml; $LH tier move --from app.toml").expect(0);
     workspace.run("$LH migrate data new --offline; $LH get a | cmp - value").expect(0);
@@ -40,7 +40,7 @@ fn live_migration_ends_only_after_the_hot_namespace_moved() {
 fn missing_nested_store_is_reported_as_missing() {
     let workspace = workspace(
         r#"stack route.toml "[{ keys = 'a', url = 'one' }, { url = 'two' }]"
-        stack stack.toml "{ hot = 'route.toml', cold = 'cold' }"; $LH put a 1; rm -r one two"#,
+        stack stack.toml "{ hot = 'route.toml', cold = 'cold' }"; $LH init; $LH put a 1; rm -r one two"#,
     );
     workspace.run("$LH get a").expect_error(4, "running and mounted");
 }
@@ -49,11 +49,11 @@ fn missing_nested_store_is_reported_as_missing() {
 fn division_of_a_store_moves_no_key_of_an_inner_one() {
     for user in [
         r#"stack stack.toml "{ hot = 'hot', cold = 'inner.toml' }"; $LH init"#,
-        "$LH --store hot put a 1; $LH --store hot snapshot create inner.toml",
-        "$LH --store hot log create jobs --block-store inner.toml; seq 3 | $LH --store hot log append jobs; $LH maintain hot",
+        "$LH init hot; $LH --store hot put a 1; $LH --store hot snapshot create inner.toml",
+        "$LH init hot; $LH --store hot log create jobs --block-store inner.toml; seq 3 | $LH --store hot log append jobs; $LH maintain hot",
     ] {
         let workspace = workspace(&format!(
-            r#"stack inner.toml "'data'" "$app"; $LH --store data put own 1; {user}
+            r#"stack inner.toml "'data'" "$app"; $LH init data; $LH --store data put own 1; {user}
             stack moves.toml "[{{ keys = 'own', url = 'data' }}, {{ url = 'new' }}]"
             stack stays.toml "[{{ keys = 'own', url = 'new' }}, {{ url = 'data' }}]"
             stack partitions.toml "{{ partitions = ['data', 'other'] }}"; stack tiers.toml "{{ hot = 'data', cold = 'cheap' }}""#
@@ -69,7 +69,7 @@ fn division_of_a_store_moves_no_key_of_an_inner_one() {
 #[cfg(feature = "sqlite")]
 fn database_in_the_directory_of_a_store_is_refused() {
     let workspace = workspace(
-        r#"stack stack.toml "'data'"; $LH put a 1; $LH init sqlite:other.db; $LH snapshot create sqlite:other.db
+        r#"stack stack.toml "'data'"; $LH init; $LH put a 1; $LH init sqlite:other.db; $LH snapshot create sqlite:other.db
         mv other.db data"#,
     );
     workspace.run("$LH init sqlite:data/new.db").expect_error(2, "would be a value");
@@ -88,10 +88,10 @@ fn store_inside_of_an_underlying_store_is_not_whole() {
     {
         let workspace = workspace(&format!(
             r#"stack stack.toml "{store}" "{layer}"; stack timer.toml "'data'" "{layer}"
-            stack route.toml "[{{ keys = 'a', url = 'one' }}, {{ url = 'stack.toml' }}]"
-            $LH put a 1; $LH put b 2; $LH --store {timer} snapshot create backup; $LH routes change stack.toml route.toml"#
+            stack one.toml "'one'"; stack route.toml "[{{ keys = 'a', url = 'one.toml' }}, {{ url = 'stack.toml' }}]"
+            $LH init; $LH put a 1; $LH put b 2; $LH --store {timer} snapshot create backup.toml; $LH routes change stack.toml route.toml"#
         ));
-        workspace.run(&format!("$LH --store {timer} snapshot create backup")).expect(code);
+        workspace.run(&format!("$LH --store {timer} snapshot create backup.toml")).expect(code);
     }
 }
 
@@ -99,7 +99,7 @@ fn store_inside_of_an_underlying_store_is_not_whole() {
 fn namespace_of_an_underlying_store_is_not_whole() {
     let workspace = workspace(
         r#"stack old.toml "'data'" "$app"; stack stack.toml "[{ keys = 'app/a', url = 'one' }, { url = 'data' }]" "$app"
-        $LH put a 1; $LH put b 2"#,
+        $LH init; $LH put a 1; $LH put b 2"#,
     );
     for command in ["check old.toml", "migrate old.toml new --offline"] {
         workspace.run(&format!("$LH {command}")).expect_error(2, "use the stack file");

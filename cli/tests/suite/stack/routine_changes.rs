@@ -46,7 +46,7 @@ fn move_to_a_new_disk_needs_no_further_step() {
 #[test]
 fn second_migration_changes_the_key() {
     let workspace = workspace(&format!(
-        "{ENCRYPTED}; encrypted stack.toml first 1; $LH put a 1; $LH migrate first second --offline
+        "{ENCRYPTED}; encrypted stack.toml first 1; $LH init; $LH put a 1; $LH migrate first second --offline
         encrypted stack.toml second 1; encrypted new.toml third 2; $LH put b 2"
     ));
     let before = workspace.files();
@@ -59,7 +59,7 @@ fn second_migration_changes_the_key() {
 #[test]
 fn complete_replica_is_saved_and_not_changed() {
     let workspace = workspace(
-        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH put a 1; $LH put b 1; $LH del b"#,
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"; $LH init; $LH put a 1; $LH put b 1; $LH del b"#,
     );
     let save = "$LH --store replica snapshot create backup";
     workspace.run(save).expect_error(2, "lacks values");

@@ -7,13 +7,15 @@ use std::process::Stdio;
 
 use leasehold_fault_proxy::{Fault, Gate, RequestMatcher, Until};
 
-use crate::support::{Running, bucket::Bucket, run, wait_for};
+use crate::support::{Running, bucket::Bucket, run, wait_for, workspace::Workspace};
 
 const ROLE: &str = "GET _leasehold/composite";
 
 const ATOMIC: [&str; 2] = ["GET _cluster/atomic/format", "GET _cluster/atomic/namespaces"];
 
-const FIRST_READS: [&str; 3] = [ROLE, "GET _locks/.preflight/result-1", "GET _locks/job"];
+const FRAMES: &str = "GET _leasehold/frames";
+
+const FIRST_READS: [&str; 4] = [ROLE, FRAMES, "GET _locks/.preflight/result-1", "GET _locks/job"];
 
 /// Returns the method and the key of each request, with `ID` in place of a random ID.
 fn requests(bucket: &Bucket) -> Vec<String> {
@@ -66,7 +68,7 @@ fn free_lock_takes_three_round_trips_and_two_afterwards() {
         let writes = ["PUT _locks/.preflight/result-1", "PUT _locks/.sessions/ID"];
         let mut holder =
             expect_rounds(&bucket, &[&FIRST_READS, &writes, &["PUT _locks/job"]], || start_holder(&bucket));
-        assert_eq!((holder.next_line(), bucket.proxy.count()), ("held".to_owned(), 6));
+        assert_eq!((holder.next_line(), bucket.proxy.count()), ("held".to_owned(), 7));
 
         expect_rounds(&bucket, &[&["PUT _locks/job"], &["DELETE _locks/.sessions/ID"]], || {
             holder.close_stdin()
@@ -77,7 +79,7 @@ fn free_lock_takes_three_round_trips_and_two_afterwards() {
 }
 
 #[test]
-fn held_lock_without_wait_takes_six_reads() {
+fn held_lock_without_wait_takes_seven_reads() {
     let bucket = Bucket::start();
     let holder = start_holder(&bucket);
     assert_eq!(holder.next_line(), "held");
@@ -86,26 +88,45 @@ fn held_lock_without_wait_takes_six_reads() {
     let mut sent = requests(&bucket);
     // On a slow machine, the command tests after a second whether the store still responds.
     sent.retain(|request| request != "DELETE _locks/.sessions/ID");
-    sent[..3].sort();
+    sent[..4].sort();
     let session = "GET _locks/.sessions/ID";
-    assert_eq!(sent, [FIRST_READS, [session, session, "GET _locks/job"]].concat());
+    assert_eq!(sent, [&FIRST_READS[..], &[session, session, "GET _locks/job"]].concat());
     holder.close().expect(0);
 }
 
 #[test]
-fn first_lock_of_a_store_takes_30_requests() {
+fn first_lock_of_a_store_takes_31_requests() {
     let bucket = Bucket::start();
     run(&mut bucket.command(&["lock", "--ttl", "1h", "job", "--", "true"])).expect(0);
-    assert_eq!(bucket.proxy.count(), 30, "{:#?}", requests(&bucket));
+    assert_eq!(bucket.proxy.count(), 31, "{:#?}", requests(&bucket));
 }
 
 #[test]
 fn put_takes_two_round_trips_and_get_one() {
     let bucket = Bucket::start();
     let start = |arguments: &[&str]| Running::start(bucket.command(arguments));
-    let checks = [ROLE, ATOMIC[0], ATOMIC[1]];
+    let checks = [ROLE, FRAMES, ATOMIC[0], ATOMIC[1]];
     expect_rounds(&bucket, &[&checks, &["PUT k"]], || start(&["put", "k", "v"])).wait().expect(0);
-    assert_eq!(bucket.proxy.count(), 4);
+    assert_eq!(bucket.proxy.count(), 5);
     let got = expect_rounds(&bucket, &[&["GET k", ATOMIC[0], ATOMIC[1]]], || start(&["get", "k"])).wait();
     assert_eq!((got.expect(0).stdout.trim(), bucket.proxy.count()), ("v", 3));
+}
+
+#[test]
+fn concurrent_puts_read_and_write_the_layers_once() {
+    let bucket = Bucket::start();
+    let workspace = Workspace::new(
+        r#"echo 'store = "s3://tests"' > stack.toml; echo 'layer = [{ verify = {} }]' >> stack.toml
+        mkdir files; for n in $(seq 30); do echo $n > files/$n; done"#,
+    );
+    let shell = |command: &str| workspace.shell(&format!("{}; exec $LH {command}", bucket.shell_settings()));
+    let count = |request: &str| requests(&bucket).iter().filter(|it| *it == request).count();
+    // The second read belongs to the compare-and-swap, and the third to the handle of the last
+    // check.
+    run(&mut shell("import files")).expect(0);
+    assert_eq!((count(FRAMES), count("PUT _leasehold/frames")), (3, 1));
+
+    bucket.proxy.clear_requests();
+    run(&mut shell("put k v")).expect(0);
+    assert_eq!((count(FRAMES), count("PUT _leasehold/frames")), (1, 0));
 }

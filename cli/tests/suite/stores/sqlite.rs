@@ -30,7 +30,7 @@ fn database_file_alone_has_all_writes() {
 fn backup_in_the_place_of_the_deleted_file_is_a_clone() {
     for layer in ["", "$secret"] {
         let workspace = workspace(&format!(
-            r#"stack stack.toml "'sqlite:app.db'" "{layer}"; $LH put a 1; $LH snapshot create backup
+            r#"stack stack.toml "'sqlite:app.db'" "{layer}"; $LH init; $LH put a 1; $LH snapshot create backup.toml
             cp app.db saved; rm app.db; cp saved app.db"#
         ));
         assert!(workspace.run("$LH adopt -n").expect(0).stdout.contains("make the clone"));
@@ -42,7 +42,7 @@ fn cloned_route_of_files_is_detached_from_its_mirror() {
     let workspace = workspace(
         r#"mkdir live; stack live/route.toml "[{ keys = 'a', url = 'sqlite:one' }, { url = 'sqlite:two' }]"
         stack live/mirror.toml "{ home = 'route.toml', copies = ['../replica'] }"
-        $LH --store live/mirror.toml put a 1; $LH maintain live/mirror.toml; cp -a live clone"#,
+        $LH init live/mirror.toml; $LH --store live/mirror.toml put a 1; $LH maintain live/mirror.toml; cp -a live clone"#,
     );
     workspace.run("$LH detach live/mirror.toml").expect_error(2, "not known to be a clone");
     workspace.run("$LH detach clone/mirror.toml; $LH check live/mirror.toml").expect(0);
@@ -51,7 +51,7 @@ fn cloned_route_of_files_is_detached_from_its_mirror() {
 #[test]
 fn value_too_large_for_another_store_is_reported_at_once() {
     let workspace = workspace(
-        r#"head -c 67108865 /dev/zero > large; $LH --store data put large @large
+        r#"head -c 67108865 /dev/zero > large; $LH init data; $LH --store data put large @large
         stack route.toml "[{ keys = 'large', url = 'sqlite:new.db' }, { url = 'data' }]"
         stack stack.toml "{ home = 'primary', copies = ['sqlite:replica.db'] }"; $LH init"#,
     );

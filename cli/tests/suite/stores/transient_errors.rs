@@ -80,7 +80,7 @@ impl Site {
     fn content(&self) -> Content {
         self.runtime.block_on(async {
             let mut content = Vec::new();
-            for entry in self.backend.list("").await.unwrap() {
+            for entry in self.backend.list("").all().await.unwrap() {
                 let object = self.backend.get(&entry.key).await.unwrap().unwrap();
                 let attributes = object.metadata.attributes.clone();
                 content.push((entry.key, object.bytes().await.unwrap(), attributes));
@@ -112,7 +112,7 @@ impl Site {
         self.proxy.clear_faults();
         self.runtime.block_on(async {
             self.proxy.idle().await;
-            for entry in self.backend.list("").await.unwrap() {
+            for entry in self.backend.list("").all().await.unwrap() {
                 self.backend.delete(entry.key).await.unwrap();
             }
             for (key, bytes, attributes) in content {
@@ -236,9 +236,9 @@ fn request_that_can_still_arrive_is_reported() {
 #[test]
 fn tier_run_outlasts_each_failed_request() {
     let (import, tier_run) = ("--store tier.toml import files", "tier run tier.toml");
-    assert_eq!(Site::start(&[import]).fail_each_request(tier_run), NONE);
+    assert_eq!(Site::start(&["init tier.toml", import]).fail_each_request(tier_run), NONE);
     // This run deletes a cold value.
-    let site = Site::start(&[import, tier_run, "--store tier.toml del one"]);
+    let site = Site::start(&["init tier.toml", import, tier_run, "--store tier.toml del one"]);
     let cold_values = || site.result().iter().filter(|(_, size)| size.is_some()).count();
     assert_eq!(cold_values(), 2);
     assert_eq!(site.fail_each_request(tier_run), NONE);

@@ -94,11 +94,13 @@ impl Workspace {
 }
 
 /// Defines `stack FILE STORE LAYER`, and the layers `$app`, `$lz4` and `$secret`.
+///
+/// `backup.toml` names the store `backup` without a layer, as the snapshots of `$secret` need it.
 pub(crate) const STACKS: &str = r#"
 stack() { printf 'store = %s\nlayer = [%s]' "$2" "$3" > $1; }
 (umask 077; printf %064d 1 > key); secret='{ encrypt = { keys = [{ id = "1", file = "key" }] } }'
 app='{ namespace = { name = "app" } }' lz4='{ compress = { codec = "lz4" } }'
-$LH init backup; $LH init blocks
+$LH init backup; $LH init blocks; stack backup.toml '"backup"'
 "#;
 
 pub(crate) fn workspace(script: &str) -> Workspace {

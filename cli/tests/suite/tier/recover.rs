@@ -11,7 +11,7 @@ fn unfinished_recovery_is_no_whole_store() {
         ("{ hot = 'data', cold = 'shared', min-idle = '0s', min-bytes = '1KiB' }", "tier recover"),
     ] {
         let workspace = workspace(&format!(
-            r#"stack stack.toml "{store}"; seq 999 | $LH put a -; seq 99999 | $LH put b -
+            r#"stack stack.toml "{store}"; $LH init; seq 999 | $LH put a -; seq 99999 | $LH put b -
             $LH --store data snapshot create backup || true; $LH maintain"#
         ));
         // The limit for the size of files stops the command at the second value.
@@ -32,7 +32,7 @@ fn recovered_hot_store_is_restored_through_atomic() {
     for below in ["", "$secret,", "$app,"] {
         let workspace = workspace(&format!(
             r#"stack stack.toml "{TIERED}" "{below} {{ atomic = {{}} }}"; stack without.toml "{TIERED}" "{below}"
-            seq 1000 | $LH put a -; $LH put b 1; $LH maintain; $LH snapshot create backup
+            $LH init; seq 1000 | $LH put a -; $LH put b 1; $LH maintain; $LH snapshot create backup.toml
             rm -r hot; $LH tier recover"#
         ));
         workspace.run("$LH snapshot restore backup --replace-older").expect(0);

@@ -28,7 +28,7 @@ fn store(seed: u64) -> Store {
 }
 
 async fn copy(from: &Store, to: Store) -> Store {
-    for entry in from.list("").await.unwrap() {
+    for entry in from.list("").all().await.unwrap() {
         to.put(&entry.key, from.get(&entry.key).await.unwrap().unwrap().bytes().await.unwrap())
             .await
             .unwrap();

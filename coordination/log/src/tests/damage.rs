@@ -204,7 +204,7 @@ async fn diverged_log(is_compacted: bool) -> (Store, Log) {
     let [store, later] = [(); 2].map(|()| store());
     let log = log_with(&store, 3).await;
     log.compact().await.unwrap();
-    for key in store.list("").await.unwrap().into_iter().map(|entry| entry.key) {
+    for key in store.list("").all().await.unwrap().into_iter().map(|entry| entry.key) {
         later.put(&key, value(&store, &key).await).await.unwrap();
     }
     let later_log = Log::open(&later, "log").await.unwrap();

@@ -117,10 +117,10 @@ async fn large_log_shrinks_only_after_a_removal() {
 async fn plan_writes_nothing_and_can_become_outdated() {
     let log = create(&store(), by_rate()).await;
     log.resize(8).await.unwrap();
-    let before = log.store().list("").await.unwrap();
+    let before = log.store().list("").all().await.unwrap();
     let outdated = plan(&log).await;
     assert_eq!((outdated.to, outdated.reason), (6, ScalingReason::OutOfRange));
-    assert_eq!(log.store().list("").await.unwrap(), before);
+    assert_eq!(log.store().list("").all().await.unwrap(), before);
     log.resize(7).await.unwrap();
     assert!(!outdated.apply().await.unwrap());
     let outdated = plan(&log).await;

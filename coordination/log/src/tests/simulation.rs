@@ -212,7 +212,7 @@ async fn simulate(seed: u64, mode: Mode) -> Arc<World> {
     // A write quorum of two survives the loss of any one store.
     let lost = block_stores[seed as usize % 3].store();
     block_stores.iter().for_each(|store| store.set_weather(Weather::Instant));
-    for entry in lost.list("").await.unwrap() {
+    for entry in lost.list("").all().await.unwrap() {
         lost.delete(entry.key).await.unwrap();
     }
     let (mut reader, mut remaining) = (world.log.read_all(), Vec::new());

@@ -131,7 +131,7 @@ async fn home_that_failed_is_deleted_when_it_returns() {
 async fn copy_that_was_deleted_is_made_again() {
     let hosts = Hosts::default();
     let (_a, _guard, store) = start_with_copy(&hosts).await;
-    for entry in hosts.local("b").list("").await.unwrap() {
+    for entry in hosts.local("b").list("").all().await.unwrap() {
         hosts.local("b").delete(&entry.key).await.unwrap();
     }
     store.put("k", "1").await.unwrap();

@@ -100,8 +100,8 @@ async fn reads_with_a_deadline_succeed_after_a_crash() {
     })
     .await;
     with_ticks(4, async |ticks, store, direct| {
-        let entries = ticks.until_ok(LIMIT, async || store.list("").await).await;
-        assert_eq!(entries.len(), direct.list("").await.unwrap().len());
+        let entries = ticks.until_ok(LIMIT, async || store.list("").all().await).await;
+        assert_eq!(entries.len(), direct.list("").all().await.unwrap().len());
     })
     .await;
 }

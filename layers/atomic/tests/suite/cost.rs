@@ -83,7 +83,7 @@ async fn calls_on_one_key_need_one_get_and_at_most_one_put() {
     assert_eq!((round_trips(store.delete("a")).await, network.take_counts()), (2, (1, 1)));
     assert_eq!((round_trips(store.delete("never")).await, network.take_counts()), (1, (1, 0)));
     // The list reads the value of `b`, and knows the tombstone of `a`.
-    assert_eq!((round_trips(store.list("")).await, network.take_counts()), (1, (1, 0)));
+    assert_eq!((round_trips(store.list("").all()).await, network.take_counts()), (1, (1, 0)));
 }
 
 #[tokio::test(start_paused = true)]

@@ -48,7 +48,7 @@ async fn damaged_key_is_listed_and_only_a_plain_put_replaces_it() {
     let plain = with_intents(&Memory::new()).await;
     let store = plain.clone().layer(Atomic::new());
     plain.put("a", "leasehold-atomic damaged").await.unwrap();
-    assert_eq!(store.list("").await.unwrap().len(), 2);
+    assert_eq!(store.list("").all().await.unwrap().len(), 2);
     assert_eq!(store.put("a", "1").if_absent().await.unwrap_err().kind(), ErrorKind::Corrupt);
     assert_eq!(put_all(&store, &["a", "b"], "1").await.unwrap_err().kind(), ErrorKind::Corrupt);
     store.put("a", "repaired").await.unwrap();

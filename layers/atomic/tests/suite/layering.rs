@@ -29,12 +29,12 @@ async fn layer_above_itself_is_refused_before_any_write() {
         if is_marked {
             store.put("a", "1").await.unwrap();
         }
-        let stored = Store::new(memory.clone()).list("").await.unwrap().len();
+        let stored = Store::new(memory.clone()).list("").all().await.unwrap().len();
         for below in [store.clone(), store.clone().layer(Http.into_layer()), store.namespace("n").unwrap()] {
             let upper = below.layer(Atomic::new());
             let results = [
                 upper.get("a").await.map(drop),
-                upper.list("").await.map(drop),
+                upper.list("").all().await.map(drop),
                 upper.put("b", "2").await.map(drop),
                 put_all(&upper, &["a", "b"], "2").await,
             ];
@@ -43,7 +43,7 @@ async fn layer_above_itself_is_refused_before_any_write() {
                 assert!(error.message().contains("has the layer Atomic already"), "{error}");
             }
         }
-        assert_eq!(Store::new(memory.clone()).list("").await.unwrap().len(), stored);
+        assert_eq!(Store::new(memory.clone()).list("").all().await.unwrap().len(), stored);
     }
 }
 

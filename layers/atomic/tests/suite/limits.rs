@@ -70,7 +70,7 @@ async fn large_existing_value_is_usable_outside_of_batches() {
 async fn keys_of_the_layer_are_hidden_and_cannot_be_written() {
     let store = Network::to(&Memory::new()).open(0);
     put_all(&store, &["a", "b"], "1").await.unwrap();
-    assert_eq!(store.list("").await.unwrap().len(), 2);
+    assert_eq!(store.list("").all().await.unwrap().len(), 2);
     assert!(store.list("_cluster/").await.unwrap().is_empty());
     for key in ["_cluster/commits/0", "_cluster/atomic/format"] {
         let results = [store.put(key, "").await.map(drop), store.delete(key).await];
@@ -90,7 +90,7 @@ async fn records_of_coordinators_are_stored_unchanged() {
         assert_eq!((stored.version().clone(), stored.text().await.unwrap()), (version, "record".into()));
         store.delete(key).await.unwrap();
     }
-    assert!(plain.list("").await.unwrap().is_empty());
+    assert!(plain.list("").all().await.unwrap().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -99,7 +99,7 @@ async fn reads_write_nothing_and_the_first_write_creates_the_marker() {
     let (plain, store) = (Store::new(memory.clone()), Network::to(&memory).open(0));
     plain.put("a", "old").await.unwrap();
     assert_eq!(texts(&store, ["a", "b"]).await, ["old", "-"]);
-    assert_eq!(plain.list("").await.unwrap().len(), 1);
+    assert_eq!(plain.list("").all().await.unwrap().len(), 1);
     store.put("a", "new").await.unwrap();
     let marker = plain.get("_cluster/atomic/format").await.unwrap().unwrap();
     assert_eq!(marker.text().await.unwrap(), r#"{"format":1}"#);
@@ -121,7 +121,7 @@ impl Hooks for Without {
 async fn store_without_a_required_capability_is_refused() {
     for missing in [Capability::Linearizable, Capability::ConditionalPut] {
         let store = Store::new(Hooked(Without(missing, Memory::new()))).layer(Atomic::new());
-        let (get, list) = (store.get("a").await.map(drop), store.list("").await.map(drop));
+        let (get, list) = (store.get("a").await.map(drop), store.list("").all().await.map(drop));
         for error in [get, list, put_all(&store, &["a", "b"], "1").await].map(Result::unwrap_err) {
             assert_eq!(error.kind(), ErrorKind::Unsupported(missing), "{error}");
         }

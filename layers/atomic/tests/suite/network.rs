@@ -125,7 +125,7 @@ pub(crate) fn is_intent(bytes: &[u8]) -> bool {
 pub(crate) async fn intents(memory: &Memory) -> usize {
     let store = Store::new(memory.clone());
     let mut count = 0;
-    for entry in store.list("").await.unwrap() {
+    for entry in store.list("").all().await.unwrap() {
         count += usize::from(is_intent(&store.get(entry.key).await.unwrap().unwrap().bytes().await.unwrap()));
     }
     count

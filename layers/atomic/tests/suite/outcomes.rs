@@ -26,7 +26,7 @@ async fn crashed_batch_is_invisible_and_aborted_after_three_seconds() {
 
     let start = Instant::now();
     assert_eq!(texts(&store, ["a", "b"]).await, ["-", "old"]);
-    assert_eq!(store.list("").await.unwrap().len(), 1);
+    assert_eq!(store.list("").all().await.unwrap().len(), 1);
     assert!(start.elapsed() < SECOND, "readers do not wait");
     store.put("a", "new").await.unwrap();
     assert_eq!(start.elapsed().as_secs(), 3);

@@ -30,7 +30,7 @@ async fn sample_is_read_and_continued() {
     let store = Network::to(&memory).open(1);
     let expected = ["no header", "two\nlines", "-", "new", "-", "old", "-", "after", "old"];
     assert_eq!(texts(&store, KEYS).await, expected);
-    assert_eq!(store.list("").await.unwrap().len(), 6);
+    assert_eq!(store.list("").all().await.unwrap().len(), 6);
 
     // The batch has the record of the committed intents, so it finishes them.
     put_all(&store, &["plain", "deleted"], "1").await.unwrap();

@@ -95,7 +95,7 @@ async fn refused_open_writes_nothing() {
     agree_on(&[a, b], "x").await.unwrap();
     assert!(refusal(&[empty, b], "x").await.contains("as store 0"));
     refusal(&[a, b], "y").await;
-    assert_eq!(empty.list("").await.unwrap(), []);
+    assert_eq!(empty.list("").all().await.unwrap(), []);
 }
 
 #[tokio::test]
@@ -104,7 +104,7 @@ async fn overlapping_members_are_refused_without_a_trace() {
     let (inner, same) = (&a.namespace("x/backup").unwrap(), &a.clone().layer(FaultInjection::new()));
     for stores in [[a, inner, b], [inner, b, a], [b, a, inner], [a, same, b], [b, a, same]] {
         assert!(refusal(&stores, "x").await.contains("separate"));
-        assert_eq!((a.list("").await.unwrap(), b.list("").await.unwrap()), (vec![], vec![]));
+        assert_eq!((a.list("").all().await.unwrap(), b.list("").all().await.unwrap()), (vec![], vec![]));
     }
     // These names only look as if one store contained the other.
     agree_on(&[other, inner, &a.namespace("x/backup2").unwrap()], "x").await.unwrap();
@@ -164,7 +164,7 @@ async fn unavailable_member_is_checked_at_its_first_use() {
     assert_eq!(right[0].list("k").await.unwrap().len(), 1);
     for store in [&wrong[1], &exchanged[1]] {
         assert_eq!(store.put("k", "v").await.unwrap_err().kind(), ErrorKind::InvalidInput);
-        assert_eq!(store.list("").await.unwrap_err().kind(), ErrorKind::InvalidInput);
+        assert_eq!(store.list("").all().await.unwrap_err().kind(), ErrorKind::InvalidInput);
     }
 }
 

@@ -9,13 +9,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use leasehold_core::{Bytes, Error, ErrorKind, Json, Result, versioned};
+use leasehold_formats::mirror::MULTI_PRIMARY_MAGIC as MAGIC;
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher24;
 
 use super::record::{Content, Dot, Record};
 
-/// The start of a record in any format.
-const MAGIC: &str = "leasehold-geo/";
 const FORMAT: u32 = 1;
 
 #[derive(Serialize, Deserialize)]

@@ -34,7 +34,7 @@ async fn write_during_a_partition_is_replicated_after_it() {
         let object = process.store().get("carts/a").range(1..3).await.unwrap().unwrap();
         assert_eq!((object.version(), &object.metadata.attributes), (&version, &attributes));
         assert_eq!(object.text().await.unwrap(), "ea");
-        let listed = process.store().list("").await.unwrap();
+        let listed = process.store().list("").all().await.unwrap();
         assert_eq!((listed.len(), &listed[0].metadata.version, listed[0].metadata.size), (1, &version, 3));
     }
     eu.store().delete("carts/a").await.unwrap();
@@ -56,7 +56,7 @@ async fn flush_after_a_partition_sends_a_rewritten_key() {
 }
 
 async fn keys_with(process: &world::Process, prefix: &str) -> Vec<String> {
-    process.store().list(prefix).await.unwrap().iter().map(|entry| entry.key.to_string()).collect()
+    process.store().list(prefix).all().await.unwrap().iter().map(|entry| entry.key.to_string()).collect()
 }
 
 #[tokio::test(start_paused = true)]

@@ -32,7 +32,8 @@ async fn each_key_is_written_in_its_home_region() {
     in_us.run().await.unwrap();
     for store in [in_eu.store(), in_us.store()] {
         assert_eq!(text(store, "us/a").await.unwrap(), "3");
-        let keys: Vec<_> = store.list("").await.unwrap().iter().map(|entry| entry.key.to_string()).collect();
+        let keys: Vec<_> =
+            store.list("").all().await.unwrap().iter().map(|entry| entry.key.to_string()).collect();
         assert_eq!(keys, ["b", "us/a"]);
     }
     assert_eq!(in_eu.verify_contents().await.unwrap().different, 0);
@@ -69,7 +70,7 @@ async fn reads_use_the_region_of_the_process() {
     assert_eq!(text(in_eu.store(), "us/a").await.unwrap(), "1");
     assert_eq!(in_eu.store().put("us/a", "2").await.unwrap_err().kind(), ErrorKind::Unavailable);
     in_eu.store().put("b", "2").await.unwrap();
-    assert_eq!(in_eu.store().list("").await.unwrap().len(), 2);
+    assert_eq!(in_eu.store().list("").all().await.unwrap().len(), 2);
 }
 
 #[tokio::test]
@@ -119,12 +120,12 @@ async fn lost_region_is_restored_from_the_others() {
         };
 
         // Neither mistake changes the region that has survived.
-        let before = survivor.list("").await.unwrap();
+        let before = survivor.list("").all().await.unwrap();
         geo("us/**").open().await.unwrap_err();
         Mirror::new(new.clone()).copy(survivor.clone()).restore().await.unwrap_err();
         geo("us/**").plan_restore(&[name]).await.unwrap_err();
         geo("other/**").plan_restore(&[lost]).await.unwrap_err();
-        assert_eq!(survivor.list("").await.unwrap(), before);
+        assert_eq!(survivor.list("").all().await.unwrap(), before);
 
         let plan = geo("us/**").plan_restore(&[lost]).await.unwrap();
         assert_eq!(plan.run().await.unwrap().restored, 1);

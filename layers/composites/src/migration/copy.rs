@@ -3,7 +3,7 @@
 use futures_util::stream::{Stream, TryStreamExt};
 use leasehold_core::{
     Entry, ErrorKind, Key, ListOptions, OmittedNames, Result, pair_lists,
-    safety::{Membership, Phase, SNAPSHOT_HISTORY},
+    safety::{LayerRecord, Membership, Phase, SNAPSHOT_HISTORY},
 };
 use parking_lot::Mutex;
 
@@ -59,6 +59,7 @@ impl Stores {
         };
         visit_all(self.uncopied(None), copy).await?;
         if stats.lock().failed == 0 {
+            LayerRecord::of_values(&self.old).await?.give_to(&self.new, true).await?;
             self.overlay.new.flush().await?;
             self.phase.advance(Phase::Copied).await?;
         }

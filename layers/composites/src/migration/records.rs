@@ -7,7 +7,7 @@ use std::future::ready;
 use futures_util::stream::{StreamExt, TryStreamExt};
 use leasehold_core::{
     Error, Key, ListOptions, Result, Store,
-    safety::{Encoding, Frame, Membership, Phase, Role, StoreId},
+    safety::{Encoding, Frame, LayerRecord, Membership, Phase, Role, StoreId},
 };
 
 use crate::{
@@ -125,6 +125,7 @@ impl Records {
 pub(super) async fn prepare(old: &Store, new: &Store) -> Result<()> {
     // If the new store refuses this write, the old one remains unchanged.
     StoreId::ensure(new).await?;
+    LayerRecord::of_values(old).await?.give_to(new, false).await?;
     match PhaseRecord::open(old).await? {
         Some(abandoned) if abandoned.role == Role::OldOffline => abandoned.delete().await,
         _ => Ok(()),

@@ -92,7 +92,7 @@ impl Release {
 ///
 /// The logs in `old` then count as clones, and its next snapshot starts a new history.
 async fn separate(old: &Store) -> Result<()> {
-    let mut entries = old.list("").stream();
+    let mut entries = old.list("").all().stream();
     while let Some(entry) = entries.try_next().await? {
         if let Some(folder) = Origin::folder_of(&entry.key).filter(|folder| folder.contains(BLOCKS)) {
             Origin::new(old, folder).revoke().await?;

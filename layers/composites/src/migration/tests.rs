@@ -40,7 +40,7 @@ async fn values_are_found_before_and_after_the_copy() {
         let head = store.head("a").await.unwrap().unwrap();
         assert_eq!((head.size, &head.attributes), (10, &attributes));
         // Lists contain the version of the new store. Both are valid.
-        let listed = store.list("").await.unwrap()[0].metadata.version.clone();
+        let listed = store.list("").all().await.unwrap()[0].metadata.version.clone();
         assert_eq!(listed != head.version, is_copied);
         let unchanged = store.get("a").if_none_match(listed).await.unwrap();
         assert!(matches!(unchanged, GetResult::NotModified));

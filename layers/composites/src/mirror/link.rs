@@ -10,7 +10,10 @@ use leasehold_core::{
 use serde::{Deserialize, Serialize};
 
 use super::{options::MirrorOptions, report::PassReport};
-use crate::gates::PartGates;
+use crate::{
+    agreement::{find, unrecorded_replica},
+    gates::PartGates,
+};
 
 /// The next step if the primary has gone back in time.
 const OLDER_HOME_ADVICE: &str = "if the current primary is lost, run `leasehold mirror restore` with a new, empty \
@@ -79,7 +82,7 @@ impl Link {
     /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the replica has the
     /// values of another primary, or if the primary has gone back in time.
     pub(super) async fn open_gate(&self, options: MirrorOptions) -> Result<Gate> {
-        let is_tied = self.check_home().await?;
+        let is_tied = self.check_replica().await?;
         let gate = match is_tied && options.accepts_older_home {
             true => self.accept_older_home(options.gate).await,
             false => Box::pin(self.gates().open(options.gate)).await,
@@ -99,7 +102,7 @@ impl Link {
     /// Works like [`open_gate`](Self::open_gate), but writes only if the stores meet for the first
     /// time.
     pub(super) async fn open_gate_without_checkpoint(&self) -> Result<Gate> {
-        let is_tied = self.check_home().await?;
+        let is_tied = self.check_replica().await?;
         let gate = Box::pin(self.gates().open_without_checkpoint()).await;
         self.tie(gate, is_tied).await
     }
@@ -201,6 +204,16 @@ impl Link {
     /// Returns the key of the random ID of the primary.
     pub(super) fn id_key(&self) -> String {
         format!("{}id", self.folder)
+    }
+
+    /// Works like [`check_home`](Self::check_home), and refuses a replica that was emptied after
+    /// the mirror was opened.
+    async fn check_replica(&self) -> Result<bool> {
+        let is_tied = self.check_home().await?;
+        if !is_tied && Box::pin(find(&self.replica)).await?.1.is_none() {
+            return Err(unrecorded_replica(&self.replica));
+        }
+        Ok(is_tied)
     }
 
     /// Makes the replica follow an older state of its primary.

@@ -1,5 +1,6 @@
 //! The operations that change the stores of a mirror: a new primary, and other replicas.
 
+use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Error, Result, Store,
     safety::{Identity, Phase, Role},
@@ -10,9 +11,11 @@ use super::{
     copy::Replica,
     link::Link,
     restore::{RestorePlan, active_record},
+    source_mark::is_copy_or_tombstone,
 };
 use crate::{
-    agreement::{Member, MemberChange, Record, find, has_keys, release},
+    agreement::{Member, MemberChange, Record, caller_keys, find, has_keys, release},
+    reserved_attributes::ReservedAttributes,
     reserved_keys::ReservedKeys,
 };
 
@@ -83,8 +86,8 @@ impl Mirror {
 
     /// Checks that these replicas can replace those that the mirror had so far. Writes nothing.
     ///
-    /// Use this to add, remove, reorder or replace replicas. A new replica must be empty. A replica
-    /// that is left out keeps its values.
+    /// Use this to add, remove, reorder or replace replicas. A new replica must be empty, apart
+    /// from values that a mirror has copied to it. A replica that is left out keeps its values.
     ///
     /// # Errors
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the given primary is not that
@@ -107,7 +110,8 @@ impl Mirror {
             record.as_ref().filter(|record| record.role == Role::Home && record.settings() == SETTINGS);
         let (mut is_new, mut is_home) = (Vec::new(), home.is_some());
         for store in &self.replicas {
-            let link = Replica::new(&self.home, store, self.scope(reserved.clone())).link;
+            let Replica { link, attributes, .. } =
+                Replica::new(&self.home, store, self.scope(reserved.clone()));
             let is_tied = link.check_home().await?;
             // The primary may have lost its record.
             is_home |= is_tied && record.is_none();
@@ -136,7 +140,7 @@ impl Mirror {
                     return Err(Identity::refuse_clone(&self.home));
                 }
             }
-            if !is_known && has_keys(store).await? {
+            if !is_known && has_foreign_key(store, &attributes).await? {
                 let message = "the store has keys, and is not a replica of this primary; use an empty store";
                 return Err(Error::invalid_input(message).with_store(store));
             }
@@ -203,6 +207,20 @@ async fn check_may_return(link: &Link, replica: &Record, home: &Record) -> Resul
         }
         _ => Ok(()),
     }
+}
+
+/// Returns `true` if `store` has a value that no mirror has written.
+///
+/// A running process copies its writes to an emptied replica until it checks the records again.
+async fn has_foreign_key(store: &Store, attributes: &ReservedAttributes) -> Result<bool> {
+    let mut keys = caller_keys(store);
+    while let Some(key) = keys.try_next().await? {
+        if store.adapter().head(&key).await?.is_some_and(|stored| !is_copy_or_tombstone(&stored, attributes))
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn is_replica(record: &Record) -> bool {

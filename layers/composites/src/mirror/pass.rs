@@ -8,7 +8,7 @@ use std::sync::{
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Capability, DeleteOptions, Key, Metadata, OmittedNames, Precondition, PutOptions, Result,
-    safety::Evidence,
+    safety::{Evidence, LayerRecord},
 };
 use parking_lot::Mutex;
 
@@ -101,7 +101,11 @@ impl Replica {
         let mut index = Index::new(&self.link, previous);
         let result = async {
             pass.compare_all(&mut index, &omitted).await?;
-            if gate.is_dry_run() { Ok(()) } else { gate.checkpoint().await }
+            if gate.is_dry_run() {
+                return Ok(());
+            }
+            gate.checkpoint().await?;
+            LayerRecord::copy(&self.link.home, &self.link.replica).await
         };
         let result = result.await;
         stats.lock().omitted += omitted.count();

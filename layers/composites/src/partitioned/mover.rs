@@ -74,7 +74,7 @@ impl PartitionedStore {
             }
             for prefix in inner {
                 let is_hidden = |entry: Entry| ready(table.hides(&entry.key, index));
-                if store.list(format!("{prefix}/")).stream().try_any(is_hidden).await? {
+                if store.list(format!("{prefix}/")).all().stream().try_any(is_hidden).await? {
                     return Err(refuse_inner_store(store, &prefix));
                 }
             }

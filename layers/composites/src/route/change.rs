@@ -6,7 +6,7 @@ use futures_util::stream::{Stream, TryStreamExt};
 use leasehold_core::{
     Capability, DeleteOptions, Entry, Error, ErrorKind, GetOptions, Key, ListOptions, Precondition, Result,
     Store,
-    safety::{Evidence, Gate, GateOptions, Identity, InternalFolder, Membership, Origin},
+    safety::{Evidence, Gate, GateOptions, Identity, InternalFolder, LayerRecord, Membership, Origin},
 };
 use leasehold_formats::log::BLOCKS;
 use parking_lot::Mutex;
@@ -147,6 +147,7 @@ impl RouteChange {
             return self.stores.close_removed().await.map(|()| self.progress());
         }
         let change = self.stores.begin(&self.reserved).await?;
+        LayerRecord::copy(&self.stores.old.stores[0], &self.stores.new.stores[0]).await?;
         // All copies come first, so that a store that is too small has cost no deletion.
         for (index, store) in self.stores.all.iter().enumerate() {
             let copy = async |entry: Entry| match self.is_origin_of_original(store, &entry.key).await? {

@@ -19,7 +19,7 @@ async fn open([other, one, two]: &[Store; 3]) -> Result<Store> {
 }
 
 async fn keys(store: &Store, prefix: &str) -> Vec<String> {
-    store.list(prefix).await.unwrap().into_iter().map(|entry| entry.key.to_string()).collect()
+    store.list(prefix).all().await.unwrap().into_iter().map(|entry| entry.key.to_string()).collect()
 }
 
 #[tokio::test]
@@ -77,7 +77,7 @@ async fn list_fails_if_a_store_with_the_prefix_fails() {
     }
     faults.set_disconnected(true);
     for prefix in ["", "b"] {
-        assert_eq!(store.list(prefix).await.unwrap_err().kind(), ErrorKind::Unavailable, "{prefix}");
+        assert_eq!(store.list(prefix).all().await.unwrap_err().kind(), ErrorKind::Unavailable, "{prefix}");
     }
     // No key with these prefixes can be in the failed store.
     assert_eq!(keys(&store, "a/").await, ["a/1"]);

@@ -98,7 +98,7 @@ struct Run<'a> {
 }
 
 impl TierChange {
-    /// Creates a change that repairs stubs which have lost their attributes, as after `cp -r`.
+    /// Creates a change that repairs stubs which have lost their attributes or their content.
     ///
     /// Other processes can continue to use the stores.
     pub fn repair(tiered: Tiered) -> Self {

@@ -74,6 +74,16 @@ impl Mark {
     }
 }
 
+/// Returns `true` for an empty value with the attribute of a stub, of a tiered store at any depth.
+pub(crate) fn is_emptied_stub(stored: &Metadata) -> bool {
+    let is_of_stub = |name: &str| {
+        name.strip_prefix(Attributes::RESERVED_PREFIX)
+            .map(|it| it.trim_start_matches(Attributes::RESERVED_PREFIX))
+            == Some(ATTRIBUTE)
+    };
+    stored.size == 0 && stored.attributes.iter().any(|(name, _)| is_of_stub(name))
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;

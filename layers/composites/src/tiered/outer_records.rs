@@ -57,7 +57,7 @@ impl Tiers {
 /// Identities and deletion guards are left out, so that no run trusts a recovered store without an
 /// operator.
 async fn read_records(store: &Store, prefix: &str, level: &str) -> Result<BTreeMap<String, Bytes>> {
-    let (mut entries, mut records) = (store.list(prefix).stream(), BTreeMap::new());
+    let (mut entries, mut records) = (store.list(prefix).all().stream(), BTreeMap::new());
     while let Some(entry) = entries.try_next().await? {
         let name = &entry.key[prefix.len()..];
         if [MEMBER_RECORD, TABLE_RECORD].contains(&name.trim_start_matches(level))

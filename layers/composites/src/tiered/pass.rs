@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::{
     pass_record::PassLog,
-    slot::{Slot, damaged},
+    slot::{Slot, damaged, may_be_stub},
     sweep::Sweep,
     tally::Tally,
     tiers::Tiers,
@@ -139,7 +139,7 @@ impl<'a> Pass<'a> {
 
     /// Adds a stub to the tally, or moves a value.
     async fn visit(&self, entry: Entry) -> Result<()> {
-        if entry.metadata.size == MARK_BYTES {
+        if may_be_stub(&entry.metadata) {
             match self.tiers.slot(&entry.key).await? {
                 Slot::Value(_) => {}
                 Slot::Empty => return Ok(()),

@@ -31,7 +31,8 @@ pub struct TieringStats {
     /// The number of values that could not be moved, checked or deleted. It includes
     /// [`damaged`](Self::damaged) and [`missing`](Self::missing) ones.
     pub failed: u64,
-    /// The number of stubs that have lost their attributes. The run deletes nothing then.
+    /// The number of stubs that have lost their attributes or content. The run deletes nothing
+    /// then.
     pub damaged: u64,
     /// The number of stubs whose value is not in the cold store.
     pub missing: u64,

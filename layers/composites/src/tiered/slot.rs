@@ -14,7 +14,7 @@ pub(super) enum Slot {
     Empty,
     Value(Metadata),
     Mark(Mark, Metadata),
-    /// The content of a stub that has lost its attributes, for example by `cp -r`.
+    /// A stub that has lost its attributes or its content, with the content that it had.
     Damaged(Bytes, Metadata),
 }
 
@@ -22,6 +22,9 @@ impl Tiers {
     /// Reads what the hot store has for `key`.
     pub(super) async fn slot(&self, key: &Key) -> Result<Slot> {
         let Some(stored) = self.hot.head(key).await? else { return Ok(Slot::Empty) };
+        if let Some(mark) = self.emptied_mark(&stored)? {
+            return Ok(Slot::Damaged(mark.name.mark_content().into(), stored));
+        }
         if !may_be_damaged(&stored) {
             return self.intact_slot(stored);
         }
@@ -36,6 +39,18 @@ impl Tiers {
             }
         }
         self.intact_slot(stored)
+    }
+
+    /// Returns the stub that an empty value with its attribute was, or `None` for any other value.
+    ///
+    /// It does not count as intact, because `cp -a` of an empty value over a stub looks the same.
+    pub(super) fn emptied_mark(&self, stored: &Metadata) -> Result<Option<Mark>> {
+        if stored.size > 0 {
+            return Ok(None);
+        }
+        self.read_mark(
+            &Metadata::new(stored.version.clone(), MARK_BYTES).attributes(stored.attributes.clone()),
+        )
     }
 
     fn intact_slot(&self, stored: Metadata) -> Result<Slot> {
@@ -67,6 +82,11 @@ impl Tiers {
     }
 }
 
+/// Returns `true` if an entry of a list has the size of a stub, which may have lost its content.
+pub(crate) fn may_be_stub(listed: &Metadata) -> bool {
+    matches!(listed.size, 0 | MARK_BYTES)
+}
+
 /// Returns `true` if only the content can show whether a value is a damaged stub.
 pub(super) fn may_be_damaged(stored: &Metadata) -> bool {
     // A migration of an earlier release has replaced the attribute of each stub with its own.
@@ -76,7 +96,7 @@ pub(super) fn may_be_damaged(stored: &Metadata) -> bool {
 
 /// Returns the error for a read of a damaged stub.
 pub(super) fn damaged(operation: &'static str, key: &Key) -> Error {
-    let message = "the value is in the cold store, but its stub has lost its attributes, as after `cp -r`; run \
-                   `leasehold tier repair`";
+    let message = "the value is in the cold store, but its stub has lost its content, or its attributes as \
+                   after `cp -r`; run `leasehold tier repair`";
     Error::new(ErrorKind::Corrupt, message).with_context(operation, key)
 }

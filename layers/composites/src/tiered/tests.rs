@@ -36,7 +36,7 @@ fn memory() -> Store {
 /// Copies all keys into a new store, as `cp -a` or, without attributes, `cp -r` does.
 async fn copy_of(store: &Store, has_attributes: bool) -> Store {
     let copy = memory();
-    for entry in store.list("").await.unwrap() {
+    for entry in store.list("").all().await.unwrap() {
         let object = store.get(&entry.key).await.unwrap().unwrap();
         let attributes = if has_attributes { object.metadata.attributes } else { Attributes::new() };
         copy.put(&entry.key, object.body).attributes(attributes).await.unwrap();
@@ -64,7 +64,7 @@ async fn moved_value_keeps_version_metadata_and_content() {
     let store = tiered.store();
     let attributes = Attributes::new().with("content-type", "text/plain").unwrap();
     let version = store.put("a/b", "value").attributes(attributes).await.unwrap();
-    let (before, listed) = (store.head("a/b").await.unwrap(), store.list("").await.unwrap());
+    let (before, listed) = (store.head("a/b").await.unwrap(), store.list("").all().await.unwrap());
 
     let stats = tiered.run().await.unwrap();
     assert_eq!((stats.moved, stats.moved_bytes, stats.swept, stats.failed), (1, 5, 0, 0));
@@ -75,7 +75,7 @@ async fn moved_value_keeps_version_metadata_and_content() {
     assert_ne!(text(&hot, "a/b").await.unwrap(), "value");
 
     assert_eq!(store.head("a/b").await.unwrap(), before);
-    assert_eq!(store.list("").await.unwrap(), listed);
+    assert_eq!(store.list("").all().await.unwrap(), listed);
     assert_eq!(text(store, "a/b").await.unwrap(), "value");
     let unchanged = store.get("a/b").if_none_match(version).await.unwrap();
     assert!(matches!(unchanged, leasehold_core::GetResult::NotModified));
@@ -206,7 +206,7 @@ async fn lost_cold_store_affects_only_its_values() {
     assert_eq!(text(store, "hot").await.unwrap(), "2");
     let reopened = eager(&hot, &cold.clone().layer(faults.clone())).open().await.unwrap();
     assert_eq!(text(reopened.store(), "hot").await.unwrap(), "2");
-    assert_eq!(store.list("").await.unwrap().len(), 2);
+    assert_eq!(store.list("").all().await.unwrap().len(), 2);
     store.put("cold", "3").await.unwrap();
     assert_eq!(text(store, "cold").await.unwrap(), "3");
     assert!(tiered.run().await.is_err());

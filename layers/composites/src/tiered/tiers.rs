@@ -91,7 +91,7 @@ impl Tiers {
                 Ok(GetResult::Found(object)) => match self.read_mark(&object.metadata)? {
                     Some(mark) => (mark, object.metadata),
                     None => {
-                        let mut object = match may_be_damaged(&object.metadata) {
+                        let mut object = match object.metadata.size == 0 || may_be_damaged(&object.metadata) {
                             true => Box::pin(self.unless_damaged(key, object))
                                 .await?
                                 .ok_or_else(|| damaged("get", key))?,
@@ -181,7 +181,7 @@ impl Tiers {
     /// Returns an object of the hot store that is not a stub, or `None` if it is a damaged one.
     pub(super) async fn unless_damaged(&self, key: &Key, mut object: Object) -> Result<Option<Object>> {
         if !may_be_damaged(&object.metadata) {
-            return Ok(Some(object));
+            return Ok(self.emptied_mark(&object.metadata)?.is_none().then_some(object));
         }
         if object.range != (0..MARK_BYTES) {
             return Ok((!matches!(self.slot(key).await?, Slot::Damaged(..))).then_some(object));

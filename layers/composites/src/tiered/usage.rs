@@ -6,8 +6,10 @@ use futures_util::{
 };
 use leasehold_core::{Entry, ListOptions, Result};
 
-use super::{slot::Slot, tiers::Tiers};
-use crate::marks::MARK_BYTES;
+use super::{
+    slot::{Slot, may_be_stub},
+    tiers::Tiers,
+};
 
 /// The number of requests at the same time.
 const MAX_CONCURRENT_REQUESTS: usize = 16;
@@ -24,7 +26,8 @@ pub struct TierUsage {
     pub cold_values: u64,
     /// The size of these values in bytes.
     pub cold_bytes: u64,
-    /// The number of stubs that have lost their attributes. Their values are not counted.
+    /// The number of stubs that have lost their attributes or content. Their values are not
+    /// counted.
     pub damaged: u64,
     /// The size of the [promoted](super::Tiered::promote) copies in the hot store, in bytes.
     pub promoted_bytes: u64,
@@ -50,7 +53,7 @@ impl Tiers {
 
     async fn slot_of(&self, entry: Result<Entry>) -> Result<Slot> {
         let Entry { key, metadata, .. } = entry?;
-        if metadata.size == MARK_BYTES { self.slot(&key).await } else { Ok(Slot::Value(metadata)) }
+        if may_be_stub(&metadata) { self.slot(&key).await } else { Ok(Slot::Value(metadata)) }
     }
 }
 

@@ -4,7 +4,7 @@ use std::mem;
 
 use leasehold_core::{
     Environment, Error, ErrorKind, Result,
-    safety::{Encoding, MissingKey},
+    safety::{Encoding, LayerRecord, MissingKey},
 };
 use leasehold_formats::snapshots::index_folder;
 
@@ -67,8 +67,10 @@ impl CreateSnapshot {
         };
         let encodings =
             Encodings { source: Encoding::of(&self.source), repository: Encoding::of(repository) };
-        new.origin =
-            Some(Origin { is_named: self.source_name.is_some(), encodings: Some(encodings), ..origin });
+        // A store that is partly down still gets a snapshot.
+        let layers = Box::pin(LayerRecord::of_values(&self.source)).await.unwrap_or_default();
+        let is_named = self.source_name.is_some();
+        new.origin = Some(Origin { is_named, encodings: Some(encodings), layers, ..origin });
         let is_same = |old: &&UnfinishedSnapshot| {
             let has_same_layers =
                 old.encodings().is_none_or(|old| old == encodings) && encodings.can_reuse(old.encodings());

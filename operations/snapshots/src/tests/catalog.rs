@@ -164,7 +164,7 @@ async fn newer_format_is_refused_and_kept() {
     let error = repository(&target).create(&source).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidInput);
     assert!(error.message().contains("format 3"), "{error}");
-    assert_eq!(target.list("").await.unwrap().len(), 1);
+    assert_eq!(target.list("").all().await.unwrap().len(), 1);
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use leasehold_layers::{Fault, FaultInjection, OperationKind, ReadOnly, Verify};
 use super::{copy, repository, restored, stores, values};
 
 async fn delete_below(store: &Store, prefix: &str) {
-    for entry in store.list(prefix).await.unwrap() {
+    for entry in store.list(prefix).all().await.unwrap() {
         store.delete(entry.key).await.unwrap();
     }
 }
@@ -91,7 +91,7 @@ async fn lost_old_or_damaged_catalog_stops_prune_until_repair() {
             "old" => _ = target.put(CATALOG, old).await.unwrap(),
             _ => _ = target.put(CATALOG, "{").await.unwrap(),
         }
-        let before = target.list("").await.unwrap();
+        let before = target.list("").all().await.unwrap();
         for result in [
             repository.pruning().keep_last(1).await,
             repository.pruning().delete(std::slice::from_ref(&first.id)).await,
@@ -100,7 +100,7 @@ async fn lost_old_or_damaged_catalog_stops_prune_until_repair() {
             assert!(error.message().contains("snapshot repair"), "{mistake}: {error}");
         }
         assert_eq!(repository.unlisted().await.unwrap().len(), if mistake == "old" { 1 } else { 2 });
-        assert_eq!(target.list("").await.unwrap(), before);
+        assert_eq!(target.list("").all().await.unwrap(), before);
 
         repository.repair().await.unwrap();
         assert_eq!(repository.pruning().keep_last(1).await.unwrap().deleted, [first.id]);
@@ -114,10 +114,10 @@ async fn repair_through_wrong_layers_changes_nothing() {
     let [source, target, _] = stores();
     source.put("a", "1").await.unwrap();
     repository(&target).create(&source).await.unwrap();
-    let before = target.list("").await.unwrap();
+    let before = target.list("").all().await.unwrap();
     let wrong = repository(&target.clone().layer(Verify::new().strict()));
     assert_eq!(wrong.repair().await.unwrap_err().kind(), ErrorKind::Corrupt);
-    assert_eq!(target.list("").await.unwrap(), before);
+    assert_eq!(target.list("").all().await.unwrap(), before);
 }
 
 #[tokio::test]
@@ -128,9 +128,9 @@ async fn dry_runs_report_the_result_and_write_nothing() {
         source.put("a", value).await.unwrap();
         repository.create(&source).await.unwrap();
     }
-    let before = target.list("").await.unwrap();
+    let before = target.list("").all().await.unwrap();
     let planned = repository.pruning().dry_run().keep_last(1).await.unwrap();
-    assert_eq!(target.list("").await.unwrap(), before);
+    assert_eq!(target.list("").all().await.unwrap(), before);
     assert_eq!((planned.deleted.len(), planned.stats.objects), (1, 1));
     assert_eq!(repository.pruning().keep_last(1).await.unwrap(), planned);
 

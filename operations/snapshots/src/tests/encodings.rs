@@ -132,9 +132,9 @@ async fn stored_form_is_restored_only_below_its_layer() {
             forget_encodings(&target).await;
         }
         let (snapshot, before) =
-            (repository.complete().await.unwrap().remove(0), stored.list("").await.unwrap());
+            (repository.complete().await.unwrap().remove(0), stored.list("").all().await.unwrap());
         let error = repository.restore(&snapshot, &source).replace().await.unwrap_err();
-        assert_eq!((error.kind(), stored.list("").await.unwrap()), (ErrorKind::InvalidInput, before));
+        assert_eq!((error.kind(), stored.list("").all().await.unwrap()), (ErrorKind::InvalidInput, before));
 
         assert!(repository.restore(&snapshot, &new).await.unwrap().is_opaque);
         let new = encrypted(&new, &[1]);
@@ -160,9 +160,10 @@ async fn restore_below_the_layer_of_a_store_is_refused() {
     let [stored, target, _] = stores();
     let (source, repository) = (encrypted(&stored, &[1]), repository(&target));
     fill(&source).await;
-    let (snapshot, before) = (repository.create(&source).await.unwrap(), stored.list("").await.unwrap());
+    let (snapshot, before) =
+        (repository.create(&source).await.unwrap(), stored.list("").all().await.unwrap());
     let error = repository.restore(&snapshot, &stored).replace().await.unwrap_err();
-    assert_eq!((error.kind(), stored.list("").await.unwrap()), (ErrorKind::InvalidInput, before));
+    assert_eq!((error.kind(), stored.list("").all().await.unwrap()), (ErrorKind::InvalidInput, before));
 }
 
 #[tokio::test]

@@ -36,7 +36,7 @@ async fn logs_in_any_namespace_are_restored_and_continue() {
     let snapshot = repository.create(&source).await.unwrap();
     assert!(snapshot.values == 2 && snapshot.new_bytes < snapshot.bytes / 3, "{snapshot:?}");
     assert_eq!(repository.restore(&snapshot, &destination).dry_run().await.unwrap().logs, 2);
-    assert_eq!(destination.list("").await.unwrap(), []);
+    assert_eq!(destination.list("").all().await.unwrap(), []);
     let stats = repository.restore(&snapshot, &destination).prefix("_cluster/logs/jobs/").await.unwrap();
     assert!(stats.logs == 1 && stats.skipped_ids > 0, "{stats:?}");
     let stats = repository.restore(&snapshot, &destination).await.unwrap();

@@ -70,7 +70,7 @@ async fn store_that_is_emptied_has_no_partial_snapshot() {
     };
     let empty: Step = |store| {
         Box::pin(async move {
-            for entry in store.list("").await? {
+            for entry in store.list("").all().await? {
                 store.delete(entry.key).await?;
             }
             Ok(())

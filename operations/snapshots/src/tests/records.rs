@@ -140,7 +140,7 @@ async fn values_in_folders_with_internal_names_are_restored() {
     let _lease = leases.acquire("job").await.unwrap();
     let snapshot = repository(&target).create(&source).await.unwrap();
     repository(&target).restore(&snapshot, &destination).await.unwrap();
-    let restored = destination.list("").await.unwrap();
+    let restored = destination.list("").all().await.unwrap();
     assert_eq!(
         Vec::from_iter(restored.iter().map(|entry| entry.key.as_str())),
         ["_cluster/id-floor", values[0], values[1]]

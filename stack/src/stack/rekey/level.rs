@@ -76,17 +76,17 @@ impl EncryptedLevel<'_> {
             let mut values = match (&stack.source, opened.mirrors.last()) {
                 (Source::Copied(source), Some(regions)) if source.writes_anywhere() => {
                     // In the underlying stores, a header hides the frame of such a value.
-                    let entries = store
-                        .list("")
-                        .stream()
-                        .try_filter(|it| ready(source.writes_anywhere_to(&format!("{prefix}{}", it.key))));
+                    let entries =
+                        store.list("").all().stream().try_filter(|it| {
+                            ready(source.writes_anywhere_to(&format!("{prefix}{}", it.key)))
+                        });
                     let values = scan::encrypted_values(store, entries.boxed(), checked);
                     let siblings =
                         scan::encrypted_siblings(regions).map_ok(|(key, id)| (key, id, Some("siblings")));
                     values.map_ok(|(entry, id)| (entry.key, id, None)).chain(siblings).boxed()
                 }
                 (source, _) if source.members().is_empty() => {
-                    let values = scan::encrypted_values(store, store.list("").stream(), checked);
+                    let values = scan::encrypted_values(store, store.list("").all().stream(), checked);
                     values.map_ok(|(entry, id)| (entry.key, id, None)).boxed()
                 }
                 _ => continue,

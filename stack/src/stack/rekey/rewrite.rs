@@ -74,7 +74,7 @@ impl Rewriter<'_> {
     }
 
     async fn list(&self) -> Result<BoxStream<'_, Result<Entry>>> {
-        let mut entries = self.below.list(&self.prefix).stream();
+        let mut entries = self.below.list(&self.prefix).all().stream();
         if let Some(prefix) = &self.atomic_prefix {
             for folder in [atomic::SETTINGS, atomic::COMMITS] {
                 entries = entries.chain(self.below.list(format!("{prefix}{folder}")).stream()).boxed();

@@ -2,7 +2,10 @@
 
 use std::{fmt, sync::Arc};
 
-use futures_util::stream::{StreamExt, TryStreamExt};
+use futures_util::{
+    FutureExt,
+    stream::{StreamExt, TryStreamExt},
+};
 use leasehold_core::{
     BatchOptions, Body, BoxStream, DeleteOptions, Entry, Error, GetOptions, GetResult, Key, ListItem,
     ListOptions, Metadata, Object, Operation, Outcome, Precondition, PutOptions, Result, StorageAdapter,
@@ -10,7 +13,7 @@ use leasehold_core::{
     safety::{MARK_BYTES, Membership},
 };
 
-use super::{AtomicGuard, Effect, Member, Stored};
+use super::{AtomicGuard, Effect, Member, Stored, may_be_mark};
 
 pub(super) struct RoleAdapter(pub(super) Arc<Member>);
 
@@ -41,10 +44,10 @@ impl StorageAdapter for RoleAdapter {
             return Ok(GetResult::NotFound);
         }
         match self.0.read("get", key, self.0.inner.get(key, options)).await? {
-            GetResult::Found(object) if object.metadata.size == MARK_BYTES => {
+            GetResult::Found(object) if may_be_mark(&object.metadata) => {
                 Box::pin(self.0.visible(key, object)).await
             }
-            result => Ok(result),
+            result => self.0.without_header(key, result).await,
         }
     }
 
@@ -76,7 +79,7 @@ impl StorageAdapter for RoleAdapter {
     }
 
     async fn delete(&self, key: &Key, options: DeleteOptions) -> Result<()> {
-        self.0.check_write("delete", key, false).await?;
+        self.0.check_delete("delete", key).await?;
         self.0.inner.delete(key, options).await
     }
 
@@ -117,26 +120,28 @@ impl StorageAdapter for RoleAdapter {
 
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
         let keys: Vec<_> = operations.iter().map(|operation| operation.key().clone()).collect();
-        let relies_on_absence = |operation: &Operation| match operation {
-            Operation::Get(..) => None,
-            Operation::Put(_, _, options) => Some(options.precondition == Precondition::Absent),
-            _ => Some(false),
+        // A body cannot be borrowed across an await.
+        let check = |key, operation: &Operation| match operation {
+            Operation::Get(..) => self.0.check_access("batch", key).left_future().left_future(),
+            Operation::Delete(..) => self.0.check_delete("batch", key).right_future().left_future(),
+            Operation::Put(_, _, options) if options.precondition == Precondition::Absent => {
+                self.0.check_write("batch", key, true).right_future()
+            }
+            _ => self.0.check_write("batch", key, false).right_future(),
         };
-        for (key, write) in keys.iter().zip(Vec::from_iter(operations.iter().map(relies_on_absence))) {
-            let checked = match write {
-                None => self.0.check_access("batch", key).await,
-                Some(relies_on_absence) => self.0.check_write("batch", key, relies_on_absence).await,
-            };
-            if let Err(error) = checked {
+        for (index, key) in keys.iter().enumerate() {
+            let checked = check(key, &operations[index]);
+            if let Err(error) = checked.await {
                 return keys.iter().map(|_| Err(error.clone())).collect();
             }
         }
         let mut results = Vec::with_capacity(keys.len());
         for (key, result) in keys.iter().zip(self.0.inner.batch(operations, options).await) {
             results.push(match result {
-                Ok(Outcome::Got(GetResult::Found(object))) if object.metadata.size == MARK_BYTES => {
+                Ok(Outcome::Got(GetResult::Found(object))) if may_be_mark(&object.metadata) => {
                     self.0.visible(key, object).await.map(Outcome::Got)
                 }
+                Ok(Outcome::Got(got)) => self.0.without_header(key, got).await.map(Outcome::Got),
                 result => result,
             });
         }

@@ -157,7 +157,7 @@ async fn check_store(store: &Store, acknowledged_calls: &Acknowledged) {
         );
     }
     let known: BTreeSet<&str> = LARGE_KEYS.into_iter().chain(["updated", "incremented", "created"]).collect();
-    for entry in store.list("").await.expect("the call works") {
+    for entry in store.list("").all().await.expect("the call works") {
         assert!(known.contains(entry.key.as_str()), "a temporary file is visible as the key {:?}", entry.key);
     }
     for key in known {
@@ -166,5 +166,5 @@ async fn check_store(store: &Store, acknowledged_calls: &Acknowledged) {
         assert!(store.compare_and_swap(key, Some("2"), Some("3")).await.expect("the call works"));
         store.delete(key).await.expect("the call works");
     }
-    assert!(store.list("").await.expect("the call works").is_empty());
+    assert!(store.list("").all().await.expect("the call works").is_empty());
 }

@@ -38,7 +38,7 @@ pub(super) async fn find(store: &Store, prefix: &str, keys: &[Option<Key>]) -> V
     let first = keys.iter().flatten().min().filter(|_| has_etags && keys.len() >= MIN_FILES);
     // The store may have many other keys, and the caller may lack the permission to list.
     let entries = match first {
-        Some(first) => store.list(prefix).start_after(first).limit(MAX_FILES).await.ok(),
+        Some(first) => store.list(prefix).all().start_after(first).limit(MAX_FILES).await.ok(),
         None => None,
     };
     let Some(entries) = entries else { return keys.iter().map(|_| Listed::Unknown).collect() };

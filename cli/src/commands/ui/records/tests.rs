@@ -68,7 +68,7 @@ async fn keys_beyond_the_listing_come_from_the_store() {
     assert!(text(&cached, "_locks/z").await.is_some());
     for prefix in ["_locks/", "_locks/a/", "_locks/m/", "_locks/m/00", "_locks/z", "_lock"] {
         for after in ["_", "_locks/a/1", "_locks/m/0007"] {
-            let list = async |store: &Store| store.list(prefix).start_after(after).await.unwrap();
+            let list = async |store: &Store| store.list(prefix).all().start_after(after).await.unwrap();
             assert_eq!(list(&cached).await, list(&store).await, "{prefix} after {after}");
         }
     }

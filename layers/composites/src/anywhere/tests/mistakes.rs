@@ -38,7 +38,10 @@ async fn pattern_for_all_keys_leaves_out_the_records() {
     world.start(US).await.write_alone("a", "1").await;
     world.merge().await;
     let eu = world.start(EU).await;
-    assert_eq!((eu.store().list("").await.unwrap().len(), eu.geo.verify().await.unwrap().different), (1, 0));
+    assert_eq!(
+        (eu.store().list("").all().await.unwrap().len(), eu.geo.verify().await.unwrap().different),
+        (1, 0)
+    );
 }
 
 /// The clock of us was ahead before the restore, so the others have seen its next stamp.

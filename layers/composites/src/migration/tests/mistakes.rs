@@ -26,7 +26,7 @@ fn migration(old: &Store, new: &Store) -> Migration {
 }
 
 async fn versions(store: &Store) -> Vec<(Key, Version)> {
-    store.list("").await.unwrap().into_iter().map(|entry| (entry.key, entry.metadata.version)).collect()
+    store.list("").all().await.unwrap().into_iter().map(|entry| (entry.key, entry.metadata.version)).collect()
 }
 
 /// Checks that the migration is refused for `reason`, and that no store has changed.

@@ -27,7 +27,7 @@ impl Replica {
         let mut needed = own.start.max(root.first)..own.end.min(root.floor.offset);
         let prefix = format!("{folder}{SEGMENTS}");
         let mut later =
-            self.link.home.list(&prefix).start_after(format!("{prefix}{:020}", needed.start)).stream();
+            self.link.home.list(&prefix).all().start_after(format!("{prefix}{:020}", needed.start)).stream();
         while !needed.is_empty()
             && let Some(entry) = later.try_next().await?
         {

@@ -42,11 +42,11 @@ async fn reads_continue_while_home_is_away() {
     store.put("old", "1").await.unwrap();
     store.delete("old").await.unwrap();
     mirror.run().await.unwrap();
-    let (head, listed) = (store.head("k").await.unwrap().unwrap(), store.list("").await.unwrap());
+    let (head, listed) = (store.head("k").await.unwrap().unwrap(), store.list("").all().await.unwrap());
     faults.set_disconnected(true);
     assert_eq!(text(store, "k").await.unwrap(), "a long value");
     assert_eq!(store.head("k").await.unwrap().unwrap(), head);
-    assert_eq!(store.list("").await.unwrap(), listed);
+    assert_eq!(store.list("").all().await.unwrap(), listed);
     assert_eq!(store.list("k").await.unwrap().len(), 1);
     let part = store.get("k").range(2..6).await.unwrap().unwrap();
     assert_eq!((part.range.clone(), part.text().await.unwrap()), (2..6, "long".to_owned()));
@@ -92,7 +92,7 @@ async fn incomplete_copy_does_not_hide_keys() {
     faults.set_disconnected(true);
     assert_eq!(text(mirror.store(), "k").await.unwrap(), "1");
     assert_eq!(mirror.store().get("existing").await.unwrap_err().kind(), ErrorKind::Unavailable);
-    assert_eq!(mirror.store().list("").await.unwrap_err().kind(), ErrorKind::Unavailable);
+    assert_eq!(mirror.store().list("").all().await.unwrap_err().kind(), ErrorKind::Unavailable);
 }
 
 #[tokio::test]
@@ -137,9 +137,9 @@ async fn interrupted_list_is_continued_from_a_copy() {
         mirror.store().put(index.to_string(), "v").await.unwrap();
     }
     mirror.run().await.unwrap();
-    let expected = mirror.store().list("").await.unwrap();
+    let expected = mirror.store().list("").all().await.unwrap();
     faults.next(OperationKind::List, Fault::LoseReply);
-    assert_eq!(mirror.store().list("").await.unwrap(), expected);
+    assert_eq!(mirror.store().list("").all().await.unwrap(), expected);
     assert_eq!(expected.len(), 50);
 }
 

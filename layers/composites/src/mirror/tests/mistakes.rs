@@ -14,7 +14,7 @@ use crate::{KeptCopy, MirrorOptions};
 /// Copies all keys of a store with new versions and times, as `cp -r` does, and adopts it.
 async fn duplicate(store: &Store) -> Store {
     let duplicate = memory();
-    for entry in store.list("").await.unwrap() {
+    for entry in store.list("").all().await.unwrap() {
         let object = store.get(&entry.key).await.unwrap().unwrap();
         duplicate.put(&entry.key, object.body).attributes(object.metadata.attributes).await.unwrap();
     }
@@ -54,7 +54,7 @@ async fn assert_refused(home: &Store, copy: &Store) {
 
 /// Lists the values and records of a copy, except the note that it has refused an old home.
 async fn values(copy: &Store) -> Vec<Entry> {
-    let mut entries = copy.list("").await.unwrap();
+    let mut entries = copy.list("").all().await.unwrap();
     entries.retain(|entry| !entry.key.starts_with("_leasehold/contested/"));
     entries
 }
@@ -130,10 +130,10 @@ async fn copy_of_another_mirror_inside_the_copy_is_not_changed() {
     inner.store().put("A", "1").await.unwrap();
     inner.store().delete("deleted").await.unwrap();
     copied(&inner).await;
-    let before = nested.list("").await.unwrap();
+    let before = nested.list("").all().await.unwrap();
     assert!(!outer.run().await.unwrap().is_complete());
     assert_eq!(outer.heal().await.unwrap().healed, 0);
-    assert_eq!(nested.list("").await.unwrap(), before);
+    assert_eq!(nested.list("").all().await.unwrap(), before);
 }
 
 #[tokio::test]
@@ -141,7 +141,7 @@ async fn dry_run_counts_and_writes_nothing() {
     let (_, copy, old) = mirror_with_old_home().await;
     let home = duplicate(&old).await;
     let mirror = open(&home, &copy).await;
-    let lists = async || (home.list("").await.unwrap(), copy.list("").await.unwrap());
+    let lists = async || (home.list("").all().await.unwrap(), copy.list("").all().await.unwrap());
     let (before, options) = (lists().await, MirrorOptions::default().dry_run());
     let stats = mirror.run_with(options).await.unwrap();
     let check = mirror.heal_with(options).await.unwrap();
@@ -230,4 +230,44 @@ async fn failed_key_is_reported_until_a_pass_is_complete() {
     Mirror::new(memory()).copy(copy.clone()).restore().await.unwrap_err();
     mirror.run().await.unwrap();
     assert!(mirror.status().await[0].is_complete());
+}
+
+#[tokio::test]
+async fn replica_emptied_beside_a_program_can_be_filled_again() {
+    let (home, copy) = (memory(), memory());
+    let running = open(&home, &copy).await;
+    running.store().put("a", "1").await.unwrap();
+    copied(&running).await;
+    for entry in copy.adapter().list(Default::default()).try_collect::<Vec<_>>().await.unwrap() {
+        copy.delete(entry.key).await.unwrap();
+    }
+    // The program has not checked the records again, so it copies these writes.
+    running.store().put("b", "2").await.unwrap();
+    running.store().delete("a").await.unwrap();
+    copied(&running).await;
+    let before = values(&copy).await;
+    for mirror in [&running, &open(&home, &copy).await] {
+        assert!(mirror.run().await.unwrap_err().message().contains("mirror set-copies"));
+        mirror.store().put("c", "3").await.unwrap();
+        mirror.store().flush().await.unwrap();
+    }
+    assert_eq!(values(&copy).await, before);
+
+    let plan = Mirror::new(home).copy(copy.clone()).plan_copies().await.unwrap();
+    assert!(plan.run().await.unwrap().run().await.unwrap().is_complete());
+    assert_eq!(text(&copy, "c").await.unwrap(), "3");
+    assert!(running.run().await.unwrap().is_complete());
+}
+
+#[tokio::test]
+async fn store_with_other_values_does_not_replace_a_replica() {
+    let (home, other) = (memory(), memory());
+    open(&home, &memory()).await;
+    other.put("a", "of another program").await.unwrap();
+    let before = values(&other).await;
+    let mistyped = open(&home, &other).await;
+    mistyped.store().put("b", "1").await.unwrap();
+    mistyped.run().await.unwrap_err();
+    Mirror::new(home).copy(other.clone()).plan_copies().await.unwrap_err();
+    assert_eq!(values(&other).await, before);
 }

@@ -120,7 +120,7 @@ async fn plan_copies_adds_and_removes_copies() {
     assert!(error.message().contains("mirror set-copies"), "{error}");
     let plan = extended.plan_copies().await.unwrap();
     assert_eq!(plan.is_new, [false, true]);
-    assert_eq!(second.list("").await.unwrap(), []);
+    assert_eq!(second.list("").all().await.unwrap(), []);
     assert_eq!(plan.run().await.unwrap().run().await.unwrap().copied, 1);
     assert_eq!(text(&second, "k").await.unwrap(), "1");
 
@@ -158,7 +158,10 @@ async fn plan_copies_repairs_a_lost_record() {
         stores[0].put("k", "1").await.unwrap();
         mirror.clone().open().await.unwrap().run().await.unwrap();
         stores[lost].delete("_leasehold/composite").await.unwrap();
-        mirror.clone().open().await.unwrap_err();
+        match mirror.clone().open().await {
+            Ok(opened) => assert!(lost == 1 && opened.run().await.is_err()),
+            Err(error) => assert_eq!(lost, 0, "{error}"),
+        }
         let repaired = mirror.plan_copies().await.unwrap().run().await.unwrap();
         assert_eq!(repaired.run().await.unwrap().compared, 1);
     }

@@ -23,7 +23,7 @@ async fn restore_wrong_stores_changes_nothing() {
     let lists = async || {
         let mut lists = Vec::new();
         for store in [&home, &first, &second, &foreign, &new, &typo, &used] {
-            lists.push(store.list("").await.unwrap());
+            lists.push(store.list("").all().await.unwrap());
         }
         lists
     };
@@ -90,7 +90,7 @@ async fn restore_copies_of_the_same_second_need_consent() {
             assert_eq!(text(&new, "a").await.unwrap(), "later");
         } else {
             assert!(result.unwrap_err().message().contains("which replica is newer"));
-            assert_eq!(new.list("").await.unwrap(), []);
+            assert_eq!(new.list("").all().await.unwrap(), []);
         }
     }
 }
@@ -100,7 +100,7 @@ async fn restore_incomplete(copy: &Store, reason: &str) -> Vec<String> {
     let new = memory();
     let error = mirror(&new, &[copy]).restore().await.unwrap_err();
     assert!(error.message().contains(reason), "{error}");
-    assert_eq!(new.list("").await.unwrap(), []);
+    assert_eq!(new.list("").all().await.unwrap(), []);
     mirror(&new, &[copy]).plan_restore().await.unwrap().allow_incomplete().run().await.unwrap();
     keys(&new).await
 }

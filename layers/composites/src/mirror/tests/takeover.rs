@@ -46,9 +46,9 @@ async fn read_only_restore_writes_nothing_to_the_copy() {
 #[tokio::test]
 async fn read_only_restore_inside_the_copy_is_refused() {
     let (_, copy) = production(&memory()).await;
-    let before = copy.list("").await.unwrap();
+    let before = copy.list("").all().await.unwrap();
     assert!(trial(&copy.namespace("drill").unwrap(), &copy).await.unwrap_err().message().contains("inside"));
-    assert_eq!(copy.list("").await.unwrap(), before);
+    assert_eq!(copy.list("").all().await.unwrap(), before);
 }
 
 #[tokio::test]

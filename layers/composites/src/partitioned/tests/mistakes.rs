@@ -144,7 +144,8 @@ async fn dry_run_counts_and_writes_nothing() {
     let stores = filled::<2>().await;
     let partitioned = open(&stores).await;
     let versions = async || {
-        let entries = [stores[0].list("").await.unwrap(), stores[1].list("").await.unwrap()].concat();
+        let entries =
+            [stores[0].list("").all().await.unwrap(), stores[1].list("").all().await.unwrap()].concat();
         entries.into_iter().map(|entry| (entry.key, entry.metadata.version)).collect::<Vec<_>>()
     };
     let (before, options) = (versions().await, MoveOptions::to_store(0..PARTITIONS, 1));

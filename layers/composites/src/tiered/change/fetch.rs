@@ -5,10 +5,12 @@ use leasehold_core::{Attributes, Entry, GetOptions, Key, ListOptions, Preconditi
 use super::{Run, refuse};
 use crate::{
     detach::erase_records,
-    marks::MARK_BYTES,
     pass::visit_all,
     put_copy::put_copy,
-    tiered::{cold_name::ColdName, slot::Slot},
+    tiered::{
+        cold_name::ColdName,
+        slot::{Slot, may_be_stub},
+    },
 };
 
 impl Run<'_> {
@@ -58,7 +60,7 @@ impl Run<'_> {
 
     async fn replace_marks(&self) -> Result<()> {
         let replace = async |entry: Entry| {
-            if entry.metadata.size == MARK_BYTES && !self.replace_mark(&entry.key).await? {
+            if may_be_stub(&entry.metadata) && !self.replace_mark(&entry.key).await? {
                 self.count_missing(&entry.key);
             }
             Ok(())

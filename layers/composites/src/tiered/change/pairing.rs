@@ -10,9 +10,14 @@ use leasehold_core::{
 use super::refuse;
 use crate::{
     agreement::{Member, MemberChange, Record, find, has_keys},
-    marks::MARK_BYTES,
     reserved_keys::ReservedKeys,
-    tiered::{SETTINGS, Tiered, cold_name::ColdName, gates::Gates, slot::Slot, tiers::Tiers},
+    tiered::{
+        SETTINGS, Tiered,
+        cold_name::ColdName,
+        gates::Gates,
+        slot::{Slot, may_be_stub},
+        tiers::Tiers,
+    },
 };
 
 pub(super) const RECOVER: &str = "leasehold tier recover";
@@ -208,7 +213,7 @@ async fn sample_marks(tiers: &Tiers) -> Result<Marks> {
     let (mut marks, mut entries) = (Marks::default(), tiers.hot.list(ListOptions::default()));
     while marks.matched.is_none() && marks.count < MAX_SAMPLES {
         let Some(entry) = entries.try_next().await? else { break };
-        if entry.metadata.size != MARK_BYTES {
+        if !may_be_stub(&entry.metadata) {
             continue;
         }
         marks.matched = match tiers.slot(&entry.key).await? {

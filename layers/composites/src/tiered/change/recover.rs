@@ -12,13 +12,12 @@ use super::{
     pairing::{Pairing, RECOVER, finish},
 };
 use crate::{
-    marks::MARK_BYTES,
     pass::{MAX_CONCURRENT_KEYS, visit_all},
     tiered::{
         Tiered,
         cold_name::{ColdName, PREFIX},
         mark::Mark,
-        slot::Slot,
+        slot::{Slot, may_be_stub},
         tiers::Tiers,
     },
 };
@@ -62,7 +61,7 @@ impl Run<'_> {
 
     /// Repairs all damaged stubs, and counts those whose value is missing.
     pub(super) async fn check_marks(&self) -> Result<()> {
-        let check = async |entry: Entry| match entry.metadata.size == MARK_BYTES {
+        let check = async |entry: Entry| match may_be_stub(&entry.metadata) {
             true => self.check_mark(&entry.key).await,
             false => Ok(()),
         };

@@ -44,7 +44,8 @@ async fn assert_continues(hot: &Store, cold: &Store) -> Store {
 /// Checks that the plan writes nothing and is right. Returns the result.
 async fn apply(change: TierChange, stores: &[&Store]) -> TierChangeReport {
     let content = async || {
-        futures_util::future::try_join_all(stores.iter().map(|store| store.list("").into_future())).await
+        futures_util::future::try_join_all(stores.iter().map(|store| store.list("").all().into_future()))
+            .await
     };
     let before = content().await.unwrap();
     let plan = change.plan().await.unwrap();
@@ -144,10 +145,10 @@ async fn read_only_recovery_and_detach_only_read_the_cold_store() {
 async fn detach_with_a_missing_value_writes_nothing() {
     let (hot, cold) = used().await;
     cold.delete(cold.list("typed/").await.unwrap().remove(0).key).await.unwrap();
-    let before = hot.list("").await.unwrap();
+    let before = hot.list("").all().await.unwrap();
     let error = TierChange::detach(eager(&hot, &cold)).apply().await.unwrap_err();
     assert!(error.message().contains("\"typed\""), "{error}");
-    assert_eq!(hot.list("").await.unwrap(), before);
+    assert_eq!(hot.list("").all().await.unwrap(), before);
 }
 
 #[tokio::test]
@@ -221,7 +222,10 @@ async fn changes_refuse_stores_that_do_not_belong_together() {
     for (index, change) in changes.iter().enumerate() {
         assert_eq!(change.apply().await.unwrap_err().kind(), ErrorKind::InvalidInput, "{index}");
     }
-    assert_eq!((empty.list("").await.unwrap().len(), plain.list("").await.unwrap().len()), (0, 1));
+    assert_eq!(
+        (empty.list("").all().await.unwrap().len(), plain.list("").all().await.unwrap().len()),
+        (0, 1)
+    );
     assert_continues(&hot, &cold).await;
     assert_continues(&other_hot, &other_cold).await;
 }

@@ -11,7 +11,7 @@ use super::{copy_of, eager, keys, memory, move_without_owner, open, text, tiered
 use crate::{Route, TierChange, TierPassOptions, agreement::find, marks::mark_body};
 
 async fn content(stores: [&Store; 2]) -> Vec<leasehold_core::Entry> {
-    [stores[0].list("").await.unwrap(), stores[1].list("").await.unwrap()].concat()
+    [stores[0].list("").all().await.unwrap(), stores[1].list("").all().await.unwrap()].concat()
 }
 
 /// Returns a copy that cannot be recognised, like an image of a disk.
@@ -172,11 +172,11 @@ async fn old_copy_of_the_hot_store_stops_the_pass() {
     tiered.store().put("k", "v").await.unwrap();
     tiered.run().await.unwrap();
 
-    let (old, before) = (open(&old, &cold).await, cold.list("").await.unwrap());
+    let (old, before) = (open(&old, &cold).await, cold.list("").all().await.unwrap());
     old.store().put("other", "v").await.unwrap();
     let error = old.run().await.unwrap_err();
     assert!(error.message().contains("old copy") && error.message().contains("tier recover"), "{error}");
-    assert_eq!(cold.list("").await.unwrap(), before);
+    assert_eq!(cold.list("").all().await.unwrap(), before);
     assert_eq!(old.last_pass().await.unwrap().unwrap().problems, [error.to_string()]);
 }
 

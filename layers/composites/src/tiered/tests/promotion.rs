@@ -51,7 +51,7 @@ async fn third_read_sends_no_request_to_the_cold_store() {
         (4, 2, 0, 1)
     );
     assert!(usage.promoted_bytes >= 5_000_000);
-    assert_eq!(tiered.store().list("").await.unwrap().len(), 1);
+    assert_eq!(tiered.store().list("").all().await.unwrap().len(), 1);
     tiered.store().put("report", "new").if_match(metadata.version).await.unwrap();
 }
 
