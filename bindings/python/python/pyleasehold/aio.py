@@ -193,7 +193,7 @@ class _Values:
         """Returns the keys that start with `prefix`, in byte order.
 
         The records of Leasehold, such as `_locks/`, are left out unless `prefix` names them or `all`
-        is set.
+        is set. A fenced store lists only its values.
 
         With a character as `delimiter`, such as `"/"`, returns one level: the keys that contain it
         after `prefix` appear as one folder, which ends with it. A bucket may also list empty folders.
