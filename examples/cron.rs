@@ -26,7 +26,7 @@ const RUNS: u64 = 5;
 async fn main() -> Result<()> {
     let mut arguments = std::env::args().skip(1);
     if let (Some(url), Some(name)) = (arguments.next(), arguments.next()) {
-        return machine(leasehold::open_existing(&url).await?, name).await;
+        return machine(leasehold::open(&url).await?, name).await;
     }
     let store = leasehold::open("mem:").await?;
     let machines =

@@ -42,8 +42,7 @@ const SHARDS: u32 = 8;
 async fn main() -> Result<()> {
     let arguments: Vec<_> = std::env::args().skip(1).collect();
     if let [cluster, name, directory, coordinator @ ..] = &arguments[..] {
-        let (cluster, local) =
-            (leasehold::open_existing(cluster).await?, leasehold::create(directory).await?);
+        let (cluster, local) = (leasehold::open(cluster).await?, leasehold::create(directory).await?);
         let coordinator = coordinator.first().map_or("leader", String::as_str);
         return run_host(cluster, name, local, coordinator, pending::<()>()).await;
     }

@@ -23,8 +23,7 @@ async fn main() -> Result<()> {
     let path = arguments.next().unwrap_or_else(|| "cluster".to_owned());
     let name = arguments.next().unwrap_or_else(|| format!("process-{}", std::process::id()));
 
-    // With `open`, a mistyped path would become a new store with a lease of its own.
-    let store = leasehold::open_existing(&path).await?;
+    let store = leasehold::open(&path).await?;
     let leases = Leases::connect(store.clone(), Node::new(&name)?).await?;
     let ttl = Ttl::new(Duration::from_secs(5))?;
     let Some(lease) = leases.acquire("report").ttl(ttl).within(Duration::from_secs(60)).await? else {

@@ -25,7 +25,7 @@ const SHARDS: u32 = 8;
 async fn main() -> Result<()> {
     let mut arguments = std::env::args().skip(1);
     if let (Some(url), Some(name)) = (arguments.next(), arguments.next()) {
-        let store = leasehold::open_existing(&url).await?;
+        let store = leasehold::open(&url).await?;
         return machine(join(&store, &name).await?, store).await;
     }
     let store = leasehold::open("mem:").await?;

@@ -35,7 +35,7 @@ async fn main() -> network::Result<()> {
         _ => return Err("pass the URL of a store, an address, and optionally --leases".into()),
     };
     let listener = network::Listener::bind(address).await?;
-    let store = leasehold::open_existing(url).await?;
+    let store = leasehold::open(url).await?;
     let (node, metadata) =
         (Node::new(listener.address())?, NodeMetadata::default().address(listener.address()));
     let counts = store.namespace("counts")?;

@@ -36,7 +36,7 @@ async fn main() -> ExitCode {
 
 /// Runs a node until Ctrl-C is pressed.
 async fn run(url: &str, name: &str, address: &str) -> Result<()> {
-    let (node, store) = (Node::new(name)?, leasehold::open_existing(url).await?);
+    let (node, store) = (Node::new(name)?, leasehold::open(url).await?);
     let log = Log::create(&store, "vectors").partitions(SHARDS).exclusive().await?;
     let cannot_listen = |error| Error::invalid_input(format!("cannot listen on {address}: {error}"));
     let listener = TcpListener::bind(address).await.map_err(cannot_listen)?;
