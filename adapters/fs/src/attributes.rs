@@ -5,7 +5,8 @@
 //! durable together with the value.
 //!
 //! Only the extended attribute decides whether a value has attributes, because `chmod` clears the
-//! sticky bit. Releases up to 0.1.2 read the attributes only of files with that bit.
+//! sticky bit. Releases up to 0.1.2 read the attributes only of files with that bit. macOS ignores
+//! the bit when it creates a file.
 
 use std::os::fd::BorrowedFd;
 
@@ -15,7 +16,7 @@ use rustix::{
     io::Errno,
 };
 
-use crate::{error::from_errno, system};
+use crate::{error::from_errno, xattr};
 
 /// The name of the extended attribute.
 const NAME: &str = "user.leasehold";
@@ -40,7 +41,7 @@ pub(crate) fn are_marked(stat: &Stat) -> bool {
 
 /// Returns `false` if an open file has no attributes. It is cheaper than [`read`].
 pub(crate) fn may_exist(file: BorrowedFd<'_>, stat: &Stat) -> bool {
-    are_marked(stat) || !matches!(system::get_xattr(file, NAME, 1), Err(Errno::NODATA | Errno::OPNOTSUPP))
+    are_marked(stat) || !matches!(xattr::get(file, NAME, 1), Err(xattr::MISSING | Errno::NOTSUP))
 }
 
 /// Returns whether the filesystem can store attributes of the maximum size. Writes nothing.
@@ -52,7 +53,7 @@ pub(crate) fn are_supported(directory: BorrowedFd<'_>) -> bool {
     if stat.f_type as u64 == EXT && (stat.f_bsize as u64) < MIN_EXT_BLOCK_BYTES {
         return false;
     }
-    matches!(system::get_xattr(directory, NAME, 1), Ok(_) | Err(Errno::NODATA | Errno::RANGE))
+    matches!(xattr::get(directory, NAME, 1), Ok(_) | Err(xattr::MISSING | Errno::RANGE))
 }
 
 /// Stores `attributes` with a staged file.
@@ -60,8 +61,8 @@ pub(crate) fn write(file: BorrowedFd<'_>, attributes: &Attributes) -> Result<()>
     if attributes.is_empty() {
         return Ok(());
     }
-    system::set_xattr(file, NAME, encode(attributes).as_bytes()).map_err(|errno| match errno {
-        Errno::OPNOTSUPP => Error::unsupported(Capability::Attributes),
+    xattr::set(file, NAME, encode(attributes).as_bytes()).map_err(|errno| match errno {
+        Errno::NOTSUP => Error::unsupported(Capability::Attributes),
         Errno::NOSPC => Error::new(
             ErrorKind::StorageFull,
             "no space is left for attributes; free some, or write fewer of them",
@@ -75,9 +76,9 @@ pub(crate) fn read(file: BorrowedFd<'_>, stat: &Stat) -> Result<Attributes> {
     if !may_exist(file, stat) {
         return Ok(Attributes::new());
     }
-    match system::get_xattr(file, NAME, MAX_ENCODED_BYTES) {
+    match xattr::get(file, NAME, MAX_ENCODED_BYTES) {
         Ok(bytes) => decode(&bytes),
-        Err(Errno::NODATA | Errno::OPNOTSUPP) => Ok(Attributes::new()),
+        Err(xattr::MISSING | Errno::NOTSUP) => Ok(Attributes::new()),
         Err(Errno::RANGE) => Err(corrupt("is longer than a store ever writes it")),
         Err(errno) => Err(from_errno(errno)),
     }

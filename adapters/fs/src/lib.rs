@@ -48,8 +48,8 @@
 //! - Every write, also a delete of a missing key, syncs the directory with `statx`, `fsync` and
 //!   `fremovexattr` after it releases the lock. Writes that do this at the same time share one
 //!   `fsync`.
-//! - The first write to a directory also syncs the directories above it. It then sets the extended
-//!   attribute `user.leasehold.synced`, so that other processes need only one `fgetxattr`.
+//! - The first write to a directory also syncs the directories above it. On Linux it then sets the
+//!   extended attribute `user.leasehold.synced`, so that other processes need only one `fgetxattr`.
 //! - A put checks its precondition again before it syncs, so a lost race costs no sync. A put if
 //!   absent always does this.
 //!
@@ -93,8 +93,8 @@
 //! # Attributes
 //!
 //! Attributes are stored in the extended attribute `user.leasehold` of the value's file: the number
-//! of the format, then one line for each attribute. Such a file also has the sticky bit, which
-//! only older releases need. `cp -a` and `rsync -X` copy attributes. A copy without extended
+//! of the format, then one line for each attribute. On Linux such a file also has the sticky bit,
+//! which only older releases need. `cp -a` and `rsync -X` copy attributes. A copy without extended
 //! attributes is a value without attributes.
 //!
 //! Some filesystems have no extended attributes. On ext4 with blocks under 4 KiB they are too
@@ -169,6 +169,7 @@ mod root;
 mod upgrade;
 mod version;
 mod walk;
+mod xattr;
 
 // Functions that use special system calls on Linux. To test the portable ones there, too, build
 // with `--cfg leasehold_portable`.

@@ -9,7 +9,7 @@ use std::os::fd::BorrowedFd;
 
 use rustix::fs::{self, Mode};
 
-use crate::{open_flags::OPEN_DIR, root::Root, system};
+use crate::{open_flags::OPEN_DIR, root::Root, system, xattr};
 
 const NAME: &str = "user.leasehold.synced";
 
@@ -29,7 +29,7 @@ impl SyncMarks {
     /// Returns `None` if the filesystem cannot store marks, or if this process cannot sync the
     /// parent.
     pub(crate) fn of(root: &Root) -> Option<Self> {
-        if !root.supports_attributes {
+        if !system::SUPPORTS_SYNC_MARKS || !root.supports_attributes {
             return None;
         }
         let stat = fs::openat(root.fd(), "..", OPEN_DIR, Mode::empty()).and_then(fs::fstat).ok()?;
@@ -40,13 +40,13 @@ impl SyncMarks {
 
     /// Returns whether `directory`, whose identity is `id`, has a valid mark.
     pub(crate) fn is_set(self, directory: BorrowedFd<'_>, id: (u64, u64)) -> bool {
-        system::get_xattr(directory, NAME, MARK_BYTES).is_ok_and(|mark| mark == self.mark(id))
+        xattr::get(directory, NAME, MARK_BYTES).is_ok_and(|mark| mark == self.mark(id))
     }
 
     /// Marks `directory`, whose identity is `id`.
     pub(crate) fn set(self, directory: BorrowedFd<'_>, id: (u64, u64)) {
         // Without the mark, the next process syncs again.
-        let _ = system::set_xattr(directory, NAME, &self.mark(id));
+        let _ = xattr::set(directory, NAME, &self.mark(id));
     }
 
     fn mark(self, id: (u64, u64)) -> Vec<u8> {

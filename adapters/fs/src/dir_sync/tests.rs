@@ -39,7 +39,7 @@ fn sync_of_a_directory_covers_the_entries_above_it_only() {
 #[test]
 #[cfg(all(target_os = "linux", not(leasehold_portable)))]
 fn later_process_trusts_only_the_mark_of_the_same_place() {
-    use crate::system::{get_xattr, set_xattr};
+    use crate::xattr;
 
     let disk = tempfile::tempdir().unwrap();
     let has_birth_time = fs::metadata(disk.path()).unwrap().created().is_ok();
@@ -59,9 +59,9 @@ fn later_process_trusts_only_the_mark_of_the_same_place() {
     process("store").sync_dir(open("store/a").as_fd(), "a").unwrap();
     assert!(is_trusted("store", "a"));
 
-    let mark = get_xattr(open("store/a").as_fd(), "user.leasehold.synced", 64).unwrap();
+    let mark = xattr::get(open("store/a").as_fd(), "user.leasehold.synced", 64).unwrap();
     fs::create_dir(disk.path().join("store/copy")).unwrap();
-    set_xattr(open("store/copy").as_fd(), "user.leasehold.synced", &mark).unwrap();
+    xattr::set(open("store/copy").as_fd(), "user.leasehold.synced", &mark).unwrap();
     assert!(!is_trusted("store", "copy"));
 
     fs::rename(disk.path().join("store"), disk.path().join("other/moved")).unwrap();

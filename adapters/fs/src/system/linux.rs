@@ -7,7 +7,7 @@ use std::{
 
 use leasehold_core::Result;
 use rustix::{
-    fs::{self, AtFlags, FileType, Mode, OFlags, ResolveFlags, StatxFlags, XattrFlags},
+    fs::{self, AtFlags, FileType, Mode, OFlags, ResolveFlags, StatxFlags},
     io::{Errno, ReadWriteFlags},
 };
 
@@ -17,6 +17,9 @@ pub(crate) use crate::watch::Watches;
 
 /// `true` if stores can be watched.
 pub(crate) const SUPPORTS_WATCH: bool = true;
+
+/// `true` if a sync mark can be valid. Setting it must not change the result of [`dir_id`].
+pub(crate) const SUPPORTS_SYNC_MARKS: bool = true;
 
 /// Opens a value only for `fstat`.
 pub(crate) const OPEN_FOR_STAT: OFlags = OFlags::PATH.union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
@@ -79,16 +82,4 @@ pub(crate) fn for_each_name(
         }
     }
     Ok(skipped)
-}
-
-/// Sets an extended attribute.
-pub(crate) fn set_xattr(file: BorrowedFd<'_>, name: &str, value: &[u8]) -> Result<(), Errno> {
-    fs::fsetxattr(file, name, value, XattrFlags::empty())
-}
-
-/// Reads an extended attribute of at most `max_bytes`.
-pub(crate) fn get_xattr(file: BorrowedFd<'_>, name: &str, max_bytes: usize) -> Result<Vec<u8>, Errno> {
-    let mut bytes = Vec::with_capacity(max_bytes);
-    fs::fgetxattr(file, name, rustix::buffer::spare_capacity(&mut bytes))?;
-    Ok(bytes)
 }

@@ -16,6 +16,8 @@ use crate::{dir_sync::DirId, error::from_errno, open_flags::OPEN_VALUE, path::Pa
 
 pub(crate) const SUPPORTS_WATCH: bool = false;
 
+pub(crate) const SUPPORTS_SYNC_MARKS: bool = false;
+
 pub(crate) const OPEN_FOR_STAT: OFlags = OPEN_VALUE;
 
 pub(crate) fn open_beneath(
@@ -53,14 +55,6 @@ pub(crate) fn for_each_name(
         }
     }
     Ok(skipped)
-}
-
-pub(crate) fn set_xattr(_file: BorrowedFd<'_>, _name: &str, _value: &[u8]) -> Result<(), Errno> {
-    Err(Errno::OPNOTSUPP)
-}
-
-pub(crate) fn get_xattr(_file: BorrowedFd<'_>, _name: &str, _max_bytes: usize) -> Result<Vec<u8>, Errno> {
-    Err(Errno::OPNOTSUPP)
 }
 
 /// The watches of an open store. There are none, and callers poll.

@@ -1,6 +1,6 @@
 //! Attributes on disk: their format, damaged attributes, and filesystems that cannot store them.
 
-#![cfg(all(target_os = "linux", not(leasehold_portable)))]
+#![cfg(any(target_os = "linux", target_vendor = "apple"))]
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::{
@@ -21,6 +21,9 @@ use rustix::fs::{XattrFlags, getxattr, removexattr, setxattr};
 
 const NAME: &str = "user.leasehold";
 const STICKY: u32 = 0o1000;
+
+/// macOS ignores the sticky bit when it creates a file.
+const IS_MARKED: bool = cfg!(target_os = "linux");
 
 async fn open(path: &Path) -> Store {
     Store::new(Fs::open(path).durable(false).await.unwrap())
@@ -57,13 +60,13 @@ async fn attributes_are_stored_as_xattr_lines_and_sticky_bit() {
         assert_eq!((is_marked(&path), stored(&path)), (false, None));
         let body = if streams { streamed() } else { "whole".into() };
         store.put("k", body).attributes(page()).await.unwrap();
-        assert!(is_marked(&path));
+        assert_eq!(is_marked(&path), IS_MARKED);
         assert_eq!(stored(&path).as_deref(), Some("1\nauthor=ada\ncontent-type=text/html\n"));
         assert_eq!(attributes(&store, "k").await, page());
     }
     store.put("n", "1").attributes(page()).await.unwrap();
     store.increment("n", 1).await.unwrap();
-    assert!(is_marked(&root.path().join("n")));
+    assert_eq!(is_marked(&root.path().join("n")), IS_MARKED);
     assert_eq!(fs::read_to_string(root.path().join("n")).unwrap(), "2");
 }
 
@@ -73,7 +76,7 @@ async fn copy_without_xattr_has_no_attributes() {
     let (store, path) = (open(root.path()).await, root.path().join("n"));
     store.put("n", "1").attributes(page()).await.unwrap();
     removexattr(&path, NAME).unwrap();
-    assert!(is_marked(&path));
+    assert_eq!(is_marked(&path), IS_MARKED);
     assert!(attributes(&store, "n").await.is_empty());
     assert_eq!(store.increment("n", 1).await.unwrap(), 2);
     assert!(!is_marked(&path));
@@ -92,7 +95,7 @@ async fn attributes_survive_chmod() {
         assert_eq!(store.head(key).await.unwrap().unwrap().version, version);
     }
     store.increment("n", 1).await.unwrap();
-    assert_eq!((is_marked(&root.path().join("n")), attributes(&store, "n").await), (true, page()));
+    assert_eq!((is_marked(&root.path().join("n")), attributes(&store, "n").await), (IS_MARKED, page()));
 }
 
 #[tokio::test]
