@@ -156,7 +156,8 @@ pub trait StorageAdapter: fmt::Debug + fmt::Display + Send + Sync + 'static {
     /// Adds `delta` to a counter and returns the sum.
     ///
     /// A counter is a value that contains a decimal integer as text. A missing key counts as 0. No
-    /// addition is lost, however many callers there are. The attributes of the value do not change.
+    /// addition is lost, however many callers there are. The value keeps its attributes, but the
+    /// adapter should remove [those of the old content](crate::Attributes::for_new_content).
     ///
     /// An adapter whose versions are derived from the content writes white space after the number,
     /// so that each write has its own version. See

@@ -6,6 +6,19 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::{Error, ErrorKind, Result, limits::MAX_ATTRIBUTES_BYTES};
 
+/// The names that [`Attributes::for_new_content`] removes.
+const OF_CONTENT: [&str; 9] = [
+    "goog-reserved-file-mtime",
+    "mc-attrs",
+    "md5chksum",
+    "mm-source-mtime",
+    "mtime",
+    "s3.checksum",
+    "s3.md5",
+    "s3.upload",
+    "s3cmd-attrs",
+];
+
 /// Short named texts that are stored with a value, such as its content type.
 ///
 /// They are written, read and replaced together with the value:
@@ -115,11 +128,16 @@ impl Attributes {
 
     /// Returns the set for a value whose content is replaced.
     ///
-    /// It lacks the hashes and the parts that the S3 endpoint and rclone record, because their
-    /// clients would reject the new content.
+    /// It lacks the hashes, times and parts that describe the old content. Other programs would
+    /// reject the new content because of them, or treat it as unchanged:
+    ///
+    /// - `s3.checksum`, `s3.md5` and `s3.upload` of the S3 endpoint
+    /// - `md5chksum` and `mtime` of rclone
+    /// - `mc-attrs` and `mm-source-mtime` of mc
+    /// - `s3cmd-attrs` of s3cmd, and `goog-reserved-file-mtime` of gsutil
     #[must_use]
     pub fn for_new_content(mut self) -> Self {
-        self.retain(|name| !matches!(name, "s3.checksum" | "s3.md5" | "s3.upload" | "md5chksum"));
+        self.retain(|name| !OF_CONTENT.contains(&name));
         self
     }
 

@@ -93,8 +93,9 @@ impl Transaction {
 
     /// Writes a value at the commit.
     ///
-    /// The value keeps its attributes if the transaction has read it before. A fenced value can
-    /// only be changed by the transaction of its fenced store.
+    /// If the transaction has read the value before, it keeps its attributes, except for
+    /// [those of the old content](crate::Attributes::for_new_content). A fenced value can only be
+    /// changed by the transaction of its fenced store.
     ///
     /// # Errors
     /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if `value` is a stream or cannot be

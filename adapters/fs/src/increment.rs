@@ -11,7 +11,7 @@ use crate::{
 };
 
 impl Inner {
-    /// Adds `delta` to the value of `key` and returns the sum. The value keeps its attributes.
+    /// Adds `delta` to the value of `key` and returns the sum.
     pub(crate) fn increment(&self, key: &Key, delta: i64, wait: &LockWait) -> Result<i64, WriteError> {
         let path = self.layout.path_encoding.key_path(key);
         let turn = self.locks.wait_for_turn(key, wait)?;
@@ -20,7 +20,7 @@ impl Inner {
             let sum = apply_delta(current.as_ref().map(|counter| &*counter.text), delta)?;
             let options = match current {
                 Some(counter) => PutOptions::from(Precondition::Matches(counter.version.to_version()))
-                    .attributes(counter.attributes),
+                    .attributes(counter.attributes.for_new_content()),
                 None => Precondition::Absent.into(),
             };
             match self.put_unsynced(key, sum.to_string().as_bytes(), &options, wait) {

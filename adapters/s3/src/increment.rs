@@ -107,7 +107,7 @@ async fn read(client: &S3Client, key: &Key, delta: i64) -> Result<NextCounter> {
     Ok(NextCounter {
         sum: apply_delta(Some(text), delta)?,
         precondition: Precondition::Matches(metadata.version),
-        attributes: metadata.attributes,
+        attributes: metadata.attributes.for_new_content(),
         previous_writes: WriteHistory::from_headers(&response.head.headers),
     })
 }

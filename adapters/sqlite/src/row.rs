@@ -140,7 +140,7 @@ pub(crate) fn increment(
         Err(rejected) => return Ok(Err(rejected)),
     };
     let text = sum.to_string();
-    let value = NewValue { bytes: text.as_bytes(), attributes: &attributes };
+    let value = NewValue { bytes: text.as_bytes(), attributes: &attributes.for_new_content() };
     Ok(put(connection, key, &value, &Precondition::None, environment)?.map(|_| sum))
 }
 

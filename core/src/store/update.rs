@@ -269,7 +269,7 @@ impl Store {
         }
     }
 
-    /// Replaces a value, and keeps its attributes.
+    /// Replaces a value, and keeps the attributes that do not describe the old content.
     async fn replace(&self, key: &Key, current: Option<Metadata>, new: Option<Bytes>) -> Result<()> {
         let Some(bytes) = new else {
             let Some(Metadata { version, .. }) = current else { return Ok(()) };

@@ -1,6 +1,6 @@
 //! The types that a store accepts and returns as values.
 
-use leasehold_core::{Bytes, ErrorKind, Store};
+use leasehold_core::{Attributes, Bytes, Change, ErrorKind, Store, Transaction};
 use leasehold_memory::Memory;
 
 #[tokio::test]
@@ -40,4 +40,28 @@ async fn batch_results_that_are_dropped_cause_a_warning() {
     store.get_many(["k"]).await;
     #[expect(unused_must_use, reason = "the subject of the test")]
     store.batch(Vec::new(), Default::default()).await;
+}
+
+/// With the old `mtime`, `rclone sync` would not copy new content of the same size.
+#[tokio::test]
+async fn changed_value_loses_attributes_of_the_old_content() {
+    let store = Store::new(Memory::new());
+    let kept = Attributes::new().with("content-encoding", "gzip").unwrap().with("owner", "ada").unwrap();
+    let mut all = kept.clone();
+    for name in ["mtime", "md5chksum", "s3cmd-attrs", "mc-attrs", "s3.md5"] {
+        all.insert(name, "1").unwrap();
+    }
+    for key in ["swapped", "updated", "written", "read"] {
+        store.put(key, "1").attributes(all.clone()).await.unwrap();
+    }
+    assert!(store.compare_and_swap("swapped", "1", "2").await.unwrap());
+    store.update("updated", |_| Change::Put("2".into())).await.unwrap();
+    let write = |tx: Transaction| async move {
+        tx.get_many(["written", "read"]).await?;
+        tx.put("written", "2")
+    };
+    store.transaction(write).await.unwrap();
+    for (key, expected) in [("swapped", &kept), ("updated", &kept), ("written", &kept), ("read", &all)] {
+        assert_eq!(store.head(key).await.unwrap().unwrap().attributes, *expected, "{key}");
+    }
 }

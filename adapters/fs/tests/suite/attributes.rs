@@ -71,6 +71,15 @@ async fn attributes_are_stored_as_xattr_lines_and_sticky_bit() {
 }
 
 #[tokio::test]
+async fn increment_removes_the_time_of_the_old_content() {
+    let root = tempfile::tempdir().unwrap();
+    let store = open(root.path()).await;
+    store.put("n", "1").attributes(page().with("mtime", "1").unwrap()).await.unwrap();
+    store.increment("n", 1).await.unwrap();
+    assert_eq!(attributes(&store, "n").await, page());
+}
+
+#[tokio::test]
 async fn copy_without_xattr_has_no_attributes() {
     let root = tempfile::tempdir().unwrap();
     let (store, path) = (open(root.path()).await, root.path().join("n"));

@@ -209,3 +209,12 @@ async fn contradictory_settings_are_refused_by_name() {
         assert!(error.kind() == ErrorKind::InvalidInput && error.message().contains(name), "{error}");
     }
 }
+
+#[tokio::test]
+async fn increment_removes_the_time_of_the_old_content() {
+    let server = TestServer::start().await;
+    let store = server.store().await;
+    store.put("n", "1").attributes(Attributes::new().with("mtime", "1").unwrap()).await.unwrap();
+    store.increment("n", 1).await.unwrap();
+    assert!(store.head("n").await.unwrap().unwrap().attributes.is_empty());
+}

@@ -27,6 +27,15 @@ async fn open(path: &Path) -> Store {
 }
 
 #[tokio::test]
+async fn increment_removes_the_time_of_the_old_content() {
+    let directory = tempdir().unwrap();
+    let store = open(&directory.path().join("app.db")).await;
+    store.put("n", "1").attributes(Attributes::new().with("mtime", "1").unwrap()).await.unwrap();
+    store.increment("n", 1).await.unwrap();
+    assert!(store.head("n").await.unwrap().unwrap().attributes.is_empty());
+}
+
+#[tokio::test]
 async fn other_programs_can_read_the_table() {
     let directory = tempdir().unwrap();
     let path = directory.path().join("app.db");
