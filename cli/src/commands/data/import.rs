@@ -162,9 +162,10 @@ impl ImportArgs {
             }
             let Some(object) = store.get(key).latest().await? else { return Ok(None) };
             attributes = object.metadata.attributes.clone().for_new_content();
-            // What a store or another program has recorded about the old file is outdated.
+            // The marks of a store are outdated. Unlike an update, a file is not derived from the
+            // old content, so it need not have its encoding.
             attributes.retain(|name| !name.starts_with(Attributes::RESERVED_PREFIX));
-            attributes.retain(|name| !matches!(name, "content-encoding" | "mtime" | "s3cmd-attrs"));
+            attributes.remove("content-encoding");
             is_equal(path, object).await.map(Some)
         };
         let is_replaced = match compared.await {
@@ -204,6 +205,7 @@ impl ImportArgs {
                 });
             }
         }
+        fit_attributes(&mut attributes, store, key);
         let bytes = body.size().unwrap_or(0);
         if !self.transfer.dry_run {
             let is_checked =
@@ -242,6 +244,19 @@ impl ImportArgs {
                 }
             }
         })
+    }
+}
+
+/// Removes the largest attributes until `store` accepts the rest, and warns of each.
+///
+/// Another program can store more metadata in a bucket than the adapter writes.
+fn fit_attributes(attributes: &mut Attributes, store: &Store, key: &Key) {
+    while attributes.bytes() > store.capabilities().limits().max_attributes_bytes
+        && let Some((name, _)) = attributes.iter().max_by_key(|(name, value)| name.len() + value.len())
+    {
+        let name = name.to_owned();
+        output::print_warning(&format!("{key:?} loses the attribute {name:?}, which exceeds the size limit"));
+        attributes.remove(&name);
     }
 }
 

@@ -3,7 +3,9 @@
 use std::{fs, process::Command};
 
 use futures_util::{StreamExt, TryStreamExt};
-use leasehold::{BoxStream, Entry, ListOptions, Middleware, StorageAdapter, Store, Version, memory::Memory};
+use leasehold::{
+    Attributes, BoxStream, Entry, ListOptions, Middleware, StorageAdapter, Store, Version, memory::Memory,
+};
 use leasehold_fault_proxy::{ErrorResponse, Fault, FaultProxy, RequestMatcher};
 use leasehold_s3_server::{S3Server, ServerHandle};
 use leasehold_testkit::wait_for;
@@ -37,18 +39,21 @@ impl Middleware for Md5InLists {
 
 struct Bucket {
     proxy: FaultProxy,
+    /// The store behind the server.
+    store: Store,
     _server: ServerHandle,
-    _runtime: Runtime,
+    runtime: Runtime,
 }
 
 impl Bucket {
     fn start() -> Self {
         let (runtime, store) = (Runtime::new().unwrap(), Store::new(Memory::new()));
-        let server =
-            S3Server::new(store.clone().layer(Md5InLists(store).into_layer())).anonymous().bucket("bucket");
+        let server = S3Server::new(store.clone().layer(Md5InLists(store.clone()).into_layer()))
+            .anonymous()
+            .bucket("bucket");
         let server = runtime.block_on(async { server.bind("127.0.0.1:0").await }).unwrap();
         let proxy = runtime.block_on(async { FaultProxy::start(server.address()) });
-        Self { proxy, _server: server, _runtime: runtime }
+        Self { proxy, store, _server: server, runtime }
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
@@ -106,6 +111,19 @@ fn repeated_import_downloads_only_changed_files() {
     assert_eq!(import(), [40, 0, 0]);
     fs::write(directory.path().join("30"), "new").unwrap();
     assert_eq!(import(), [1, 1, 39]);
+}
+
+#[test]
+fn import_replaces_a_value_with_large_foreign_metadata() {
+    let (bucket, directory) = (Bucket::start(), tempfile::tempdir().unwrap());
+    fs::write(directory.path().join("k"), "new").unwrap();
+    let foreign = Attributes::new().with("notes", &"x".repeat(1_900)).unwrap().with("owner", "ada").unwrap();
+    bucket.runtime.block_on(async { bucket.store.put("bucket/k", "old").attributes(foreign).await }).unwrap();
+    let import = ["import", directory.path().to_str().unwrap(), "--replace"];
+    let stderr = run(&mut bucket.command(&import)).expect(0).stderr;
+    assert!(stderr.contains(r#"loses the attribute "notes""#), "{stderr}");
+    assert_eq!(run(&mut bucket.command(&["get", "k"])).expect(0).stdout, "new");
+    assert!(run(&mut bucket.command(&["stat", "k"])).expect(0).stdout.contains("ada"));
 }
 
 #[test]
