@@ -102,9 +102,8 @@ pub(crate) fn header_value(text: &str) -> Result<HeaderValue> {
 }
 
 /// Reads the attributes of a value. Leaves out metadata of other programs that is not valid as an
-/// attribute, and warns once.
+/// attribute.
 fn attributes(headers: &HeaderMap) -> Attributes {
-    static WARNING: std::sync::Once = std::sync::Once::new();
     let mut attributes = Attributes::new();
     for (name, value) in headers {
         let name = name.as_str();
@@ -115,8 +114,8 @@ fn attributes(headers: &HeaderMap) -> Attributes {
             None => continue,
         };
         if let Err(error) = attributes.insert(name, &String::from_utf8_lossy(value.as_bytes())) {
-            let reason = error.message();
-            WARNING.call_once(|| tracing::warn!("updates and copies lose a header of a value: {reason}"));
+            // This is no warning, because a read loses nothing.
+            tracing::debug!("a header of a value is left out of its attributes: {}", error.message());
         }
     }
     attributes
@@ -141,12 +140,12 @@ mod tests {
     }
 
     #[test]
-    fn header_that_is_no_attribute_causes_one_warning() {
-        let log = leasehold_testkit::CapturedLog::start(tracing::Level::WARN);
+    fn header_that_is_no_attribute_causes_no_warning() {
+        let log = leasehold_testkit::CapturedLog::start(tracing::Level::DEBUG);
         let mut headers = HeaderMap::new();
         headers.insert("x-amz-meta-author", HeaderValue::from_bytes("Zoë".as_bytes()).unwrap());
-        assert!(attributes(&headers).is_empty() && attributes(&headers).is_empty());
-        assert_eq!(log.text().matches("\"author\"").count(), 1);
+        assert!(attributes(&headers).is_empty());
+        assert!(log.text().contains("\"author\"") && !log.text().contains("WARN"), "{}", log.text());
     }
 
     #[test]
