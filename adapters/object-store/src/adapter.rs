@@ -107,7 +107,7 @@ use crate::StoreProfile;
 /// | put of a larger value | a multipart upload: 2, and 1 for each 8 MiB |
 /// | conditional put | 1, or 2 after a conflict |
 /// | increment | a get and a conditional put, again after each conflict |
-/// | list | those of the object store, and 1 for each key on Google Cloud Storage |
+/// | list | those of the object store, and 1 for each key on Google, except with `Google::bucket` |
 /// | batch | one `delete_stream` for all unconditional deletes, and those of all other operations |
 ///
 /// On Google Cloud Storage a get with `if_none_match` needs one more request. A multipart upload

@@ -7,7 +7,7 @@ mod tests;
 
 use std::io;
 
-use leasehold_core::{Error, ErrorKind};
+use leasehold_core::{Error, ErrorKind, safety::Archived};
 use object_store::Error as ObjectStoreError;
 
 use self::{cause::Cause, classify::classify};
@@ -89,7 +89,12 @@ fn unexpected_precondition() -> Error {
 
 /// Converts the error of a read.
 pub(crate) fn read_error(source: ObjectStoreError) -> Error {
-    classify(&source).into_error(source)
+    let archived = cause::is_archived(&source).then(|| Archived(source.to_string()));
+    let error = classify(&source).into_error(source);
+    match archived {
+        Some(archived) => error.with_source(archived),
+        None => error,
+    }
 }
 
 /// Converts the error of a list of a service. Status 404 means that the bucket is missing.

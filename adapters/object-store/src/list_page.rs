@@ -1,5 +1,7 @@
 //! Prepares a page of a list for `object_store`, which fails if one name is not a valid path.
 
+use std::collections::HashMap;
+
 use object_store::{
     client::{HttpError, HttpResponse},
     path::Path,
@@ -12,6 +14,8 @@ pub(crate) struct PageNotes {
     pub(crate) foreign_names: Vec<String>,
     /// Whether the page is from an Azure account with a hierarchical namespace.
     pub(crate) is_hierarchical: bool,
+    /// The generation of each object on Google, by its name.
+    pub(crate) generations: HashMap<String, String>,
 }
 
 /// Reads a page, removes the entries with foreign names, and adds [`PageNotes`].
@@ -20,6 +24,7 @@ pub(crate) async fn read(response: HttpResponse) -> Result<HttpResponse, HttpErr
     let page = String::from_utf8_lossy(&body.bytes().await?).into_owned();
     let mut foreign_names = Vec::new();
     let is_hierarchical = page.contains("<ResourceType>");
+    let generations = page.split("<Contents>").filter_map(name_and_generation).collect();
     let page = without_foreign_names(&page, "Contents", "Key", &mut foreign_names);
     let page = without_foreign_names(&page, "Blob", "Name", &mut foreign_names);
     let page = without_foreign_names(&page, "CommonPrefixes", "Prefix", &mut foreign_names);
@@ -27,8 +32,16 @@ pub(crate) async fn read(response: HttpResponse) -> Result<HttpResponse, HttpErr
     // On Azure, `object_store` omits the name that equals the prefix, because it is not longer. It
     // removes a leading slash only after that comparison.
     let page = page.replace("<Name>", "<Name>/");
-    head.extensions.insert(PageNotes { foreign_names, is_hierarchical });
+    head.extensions.insert(PageNotes { foreign_names, is_hierarchical, generations });
     Ok(HttpResponse::from_parts(head, page.into()))
+}
+
+/// Reads an entry of a list of Google. Returns `None` if it has no generation.
+///
+/// See <https://cloud.google.com/storage/docs/xml-api/get-bucket-list>.
+fn name_and_generation(entry: &str) -> Option<(String, String)> {
+    let text = |tag| Some(entry.split_once(tag)?.1.split_once('<')?.0);
+    Some((quick_xml::escape::unescape(text("<Key>")?).ok()?.into_owned(), text("<Generation>")?.to_owned()))
 }
 
 /// Removes each element `entry` whose child `name` is not a path, and adds its name to `removed`.

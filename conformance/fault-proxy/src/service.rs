@@ -15,9 +15,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use http::header::{IF_MATCH, IF_NONE_MATCH};
+use http::header::{CONTENT_LENGTH, IF_MATCH, IF_NONE_MATCH, TRANSFER_ENCODING};
 use http::request::Parts;
 use http::{Method, Response};
+use http_body_util::BodyExt;
 
 use self::writes::{KeyWrites, Writes};
 use crate::error_response::ErrorResponse;
@@ -120,10 +121,26 @@ impl Admitted {
         match self.service {
             Service::R2 { .. } => Ok(r2::respond(&self.request, response, &self.uploads)),
             Service::Aws => Ok(response),
+            Service::Google { .. } if parameter(&self.request, "list-type").is_some() => {
+                edit_page(response, google::with_generations).await
+            }
             Service::Google { .. } => Ok(google::respond(&self.request, response)),
             Service::Azure => azure::respond(&self.request, response).await,
         }
     }
+}
+
+/// Changes the text of the response to a list.
+async fn edit_page(
+    response: Response<RelayBody>,
+    edit: fn(String) -> String,
+) -> Result<Response<RelayBody>, NoResponse> {
+    let (mut head, body) = response.into_parts();
+    let body = body.collect().await.map_err(|_| NoResponse)?.to_bytes();
+    let page = edit(String::from_utf8_lossy(&body).into_owned());
+    head.headers.remove(CONTENT_LENGTH);
+    head.headers.remove(TRANSFER_ENCODING);
+    Ok(Response::from_parts(head, RelayBody::buffered(page.into())))
 }
 
 /// Returns whether the request creates, replaces or deletes one value.

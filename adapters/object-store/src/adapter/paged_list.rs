@@ -106,6 +106,10 @@ impl PagedLists {
             Some(cut_before(key, &request.prefix, |character| self.is_azure && LATE.contains(&character)))
         });
         let offset = match request.kind {
+            // With a delimiter, Azure supports only an offset in the listed level.
+            ListKind::OnlyLevel if self.is_azure => {
+                flat_offset.map(|key| cut_before(key, &request.prefix, |character| character == '/'))
+            }
             ListKind::Flat | ListKind::OnlyLevel => flat_offset,
             // For example, `app/config` follows `app.json`, but a hierarchical account lists it
             // earlier.
@@ -122,7 +126,10 @@ impl PagedLists {
         };
         let prefix = Some(request.prefix.as_str()).filter(|prefix| !prefix.is_empty());
         let mut page = self.store.list_paginated(prefix, page_options).await.map_err(error::list_error)?;
-        let notes = page.result.extensions.remove::<PageNotes>().unwrap_or_default();
+        let mut notes = page.result.extensions.remove::<PageNotes>().unwrap_or_default();
+        for object in &mut page.result.objects {
+            object.version = notes.generations.remove(object.location.as_ref());
+        }
         if request.kind == ListKind::Undecided && page.page_token.is_some() {
             let restart = |kind| Ok(vec![Step::Page(PageRequest { token: None, kind, ..request.clone() })]);
             match (notes.is_hierarchical, page.result.objects.is_empty()) {

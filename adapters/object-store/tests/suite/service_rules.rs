@@ -10,6 +10,7 @@ use futures_util::{StreamExt, future::try_join_all, stream};
 use leasehold_conformance::{Effort, Options, Subject, run};
 use leasehold_core::{
     Attributes, BatchOptions, Body, Bytes, DeleteOptions, ErrorKind, Key, OmittedNames, Operation, Store,
+    safety::Archived,
 };
 use leasehold_fault_proxy::{ErrorResponse, Fault, FaultProxy, RequestMatcher, Service, SlowLink};
 use leasehold_memory::Memory;
@@ -234,6 +235,21 @@ async fn list_omits_and_counts_foreign_names() {
 }
 
 #[tokio::test]
+async fn list_of_google_has_versions_without_heads() {
+    let (_server, proxy, bucket) = imitate_google(SHORT_SECOND).await;
+    let store = Store::new(bucket.await.unwrap());
+    let mut versions = Vec::new();
+    for key in ["a", "b&<c>", "d/e"] {
+        versions.push(store.put(key, "v").await.unwrap());
+    }
+    proxy.clear_requests();
+    let entries = store.list("").await.unwrap();
+    assert_eq!(Vec::from_iter(entries.into_iter().map(|entry| entry.metadata.version)), versions);
+    store.list("").delimiter('/').allow_empty_prefixes().await.unwrap();
+    assert_eq!(proxy.count_of(&RequestMatcher::method("HEAD")), 0);
+}
+
+#[tokio::test]
 async fn hierarchical_account_is_listed_in_byte_order() {
     let Some((_proxy, store)) = imitate_azure("leasehold").await else { return };
     let keys = ["app-1", "app.json", "app/config", "app0", "（draft）", "😀"];
@@ -270,6 +286,8 @@ async fn archived_value_is_named_as_the_cause() {
     let container = Azure::container("bucket").account("tests").endpoint(proxy.url()).anonymous();
     let error = Store::new(container.await.unwrap()).get("archived/k").await.unwrap_err();
     assert!(error.message().contains("rehydrate it"), "{error}");
+    // By this type, `export` knows that it can continue with the next key.
+    assert!(std::error::Error::source(&error).unwrap().is::<Archived>(), "{error:?}");
 }
 
 #[tokio::test]

@@ -1,10 +1,8 @@
 //! The rules of Azure Blob Storage, for an account with a hierarchical namespace.
 
-use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::{Response, request::Parts};
-use http_body_util::BodyExt;
 
-use super::{parameter, reads_archive};
+use super::{edit_page, parameter, reads_archive};
 use crate::error_response::ErrorResponse;
 use crate::relay_body::RelayBody;
 use crate::upstream::NoResponse;
@@ -35,9 +33,10 @@ pub(super) async fn respond(
     if parameter(request, "comp") != Some("list") || parameter(request, "delimiter").is_some() {
         return Ok(response);
     }
-    let (mut head, body) = response.into_parts();
-    let body = body.collect().await.map_err(|_| NoResponse)?.to_bytes();
-    let mut page = String::from_utf8_lossy(&body).into_owned();
+    edit_page(response, sort).await
+}
+
+fn sort(mut page: String) -> String {
     if let (Some(start), Some(end)) = (page.find("<Blob>"), page.rfind("</Blobs>")) {
         let mut blobs: Vec<&str> = page[start..end].split_inclusive("</Blob>").collect();
         let rank = |name: &str| name.replace('/', "\0").encode_utf16().collect::<Vec<_>>();
@@ -46,7 +45,5 @@ pub(super) async fn respond(
         let blobs = blobs.concat().replace("</Properties>", "<ResourceType>file</ResourceType></Properties>");
         page.replace_range(start..end, &blobs);
     }
-    head.headers.remove(CONTENT_LENGTH);
-    head.headers.remove(TRANSFER_ENCODING);
-    Ok(Response::from_parts(head, RelayBody::buffered(page.into())))
+    page
 }

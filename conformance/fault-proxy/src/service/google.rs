@@ -54,6 +54,17 @@ pub(super) fn respond(request: &Parts, mut response: Response<RelayBody>) -> Res
     response
 }
 
+/// Adds the generation to each entry of a list.
+///
+/// See <https://cloud.google.com/storage/docs/xml-api/get-bucket-list>.
+pub(super) fn with_generations(page: String) -> String {
+    let add = |entry: &str| {
+        let etag = entry.split_once("<ETag>")?.1.split_once('<')?.0.replace("&quot;", "").replace('"', "");
+        Some(entry.replace("</Key>", &format!("</Key><Generation>{etag}</Generation>")))
+    };
+    page.split_inclusive("</Contents>").map(|entry| add(entry).unwrap_or_else(|| entry.to_owned())).collect()
+}
+
 /// Replaces the prefix `from` in the names of headers with `to`.
 fn rename(headers: &mut HeaderMap, from: &str, to: &str) {
     let renamed = headers.iter().map(|(name, value)| {

@@ -36,6 +36,9 @@ impl PaginatedListStore for Account {
     ) -> object_store::Result<PaginatedListResult> {
         let (prefix, is_recursive) = (prefix.unwrap_or_default(), options.delimiter.is_none());
         self.requests.fetch_add(1, Ordering::Relaxed);
+        // Azure documents: "For non-recursive list, only one entity level is supported."
+        let start = options.offset.as_deref().map(|offset| offset.strip_prefix(prefix).unwrap_or(offset));
+        assert!(is_recursive || !start.is_some_and(|start| start.contains('/')), "{prefix:?} {start:?}");
         let slash = if self.is_hierarchical && is_recursive { "\0" } else { "/" };
         let rank = |name: &str| name.replace('/', slash).encode_utf16().collect::<Vec<_>>();
         let offset = options.offset.as_deref().filter(|_| !self.ignores_offset).map(rank);
@@ -61,9 +64,7 @@ impl PaginatedListStore for Account {
             objects: objects.into_iter().map(object).collect(),
             extensions: Default::default(),
         };
-        result
-            .extensions
-            .insert(PageNotes { is_hierarchical: self.is_hierarchical, foreign_names: Vec::new() });
+        result.extensions.insert(PageNotes { is_hierarchical: self.is_hierarchical, ..PageNotes::default() });
         let end = start + self.page_size;
         Ok(PaginatedListResult { result, page_token: (end < entries.len()).then(|| end.to_string()) })
     }
