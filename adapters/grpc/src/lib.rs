@@ -16,9 +16,11 @@ mod reconnecting;
 mod renewing;
 mod socket;
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use leasehold_core::{Error, Result};
+use leasehold_net::Verifier;
+use rustls::crypto::{CryptoProvider, ring};
 use tonic::transport::{ClientTlsConfig, Endpoint, Identity};
 
 pub use call::{Calls, Request};
@@ -50,7 +52,8 @@ pub struct Certificates {
 impl Certificates {
     /// Sets the certificate authority (CA) that signed the servers' certificates, as PEM text.
     ///
-    /// The default is the CAs that the operating system trusts.
+    /// It can also be the self-signed certificate of a server. The default is the CAs that
+    /// the operating system trusts.
     pub fn set_ca(&mut self, pem: impl AsRef<[u8]>) {
         self.ca = Some(without_byte_order_marks(pem));
     }
@@ -76,15 +79,16 @@ impl Certificates {
             return Ok(endpoint);
         }
         // A server that does not accept connections yet does not answer the handshake.
-        let tls = ClientTlsConfig::new().timeout(HANDSHAKE_TIMEOUT);
-        let mut tls = match &self.ca {
-            Some(ca) => tls.ca_certificate(pem::to_authority(ca)?),
-            None => tls.with_native_roots(),
-        };
+        let mut tls = ClientTlsConfig::new().timeout(HANDSHAKE_TIMEOUT);
         if let Some((certificate, key)) = &self.identity {
             tls = tls.identity(Identity::from_pem(certificate, key));
         }
-        endpoint.tls_config(tls).map_err(|error| {
+        #[expect(deprecated, reason = "the other provider, aws-lc, takes minutes to compile")]
+        let provider =
+            CryptoProvider::get_default().cloned().unwrap_or_else(|| ring::default_provider().into());
+        let roots = pem::to_roots(self.ca.as_deref())?;
+        let verifier = Verifier::new(roots, provider.signature_verification_algorithms);
+        endpoint.tls_config_with_verifier(tls, Arc::new(verifier)).map_err(|error| {
             let message = "a certificate or its key cannot be used; check that it is PEM text";
             Error::invalid_input(message).with_source(error)
         })

@@ -1,7 +1,8 @@
 //! PEM text as editors save it.
 
 use leasehold_core::{Error, Result};
-use tonic::transport::Certificate;
+use leasehold_net::Roots;
+use rustls::pki_types::{CertificateDer, pem::PemObject};
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
@@ -13,12 +14,17 @@ pub fn without_byte_order_marks(pem: impl AsRef<[u8]>) -> Vec<u8> {
     lines.flat_map(|line| line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line)).copied().collect()
 }
 
-/// Checks that `pem` has a certificate. Without one, a client would silently trust no server.
-pub(crate) fn to_authority(pem: &[u8]) -> Result<Certificate> {
-    if !String::from_utf8_lossy(pem).contains("-----BEGIN CERTIFICATE-----") {
-        return Err(Error::invalid_input("the CA has no certificate; check that it is PEM text"));
-    }
-    Ok(Certificate::from_pem(pem))
+/// Returns the CAs in `pem`, or else those of the system. Fails if no server would be trusted.
+pub(crate) fn to_roots(pem: Option<&[u8]>) -> Result<Roots> {
+    let Some(pem) = pem else {
+        let message = "this machine has no root certificates; install ca-certificates, or name the CA";
+        return Some(Roots::system())
+            .filter(|it| !it.is_empty())
+            .ok_or_else(|| Error::invalid_input(message));
+    };
+    let roots = CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().map(Roots::own);
+    let message = "the CA has no certificate, or a damaged one; check that it is PEM text";
+    roots.ok().filter(|it| !it.is_empty()).ok_or_else(|| Error::invalid_input(message))
 }
 
 #[cfg(test)]

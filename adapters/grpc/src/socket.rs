@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
+use hyper_util::rt::TokioIo;
+use leasehold_net::TcpConnector;
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
@@ -13,13 +14,12 @@ use tower::ServiceExt;
 /// `timeout` limits each attempt to connect. Do not set it in `endpoint`, whose error would not
 /// show that nothing was sent.
 pub fn connect_lazy(endpoint: &Endpoint, timeout: Duration) -> Channel {
-    let mut connector = HttpConnector::new();
-    connector.enforce_http(false);
-    connector.set_connect_timeout(Some(timeout));
-    endpoint.connect_with_connector_lazy(connector.map_response(|socket: TokioIo<TcpStream>| {
-        set_low_latency(socket.inner());
-        socket
-    }))
+    endpoint.connect_with_connector_lazy(TcpConnector { timeout }.map_response(
+        |socket: TokioIo<TcpStream>| {
+            set_low_latency(socket.inner());
+            socket
+        },
+    ))
 }
 
 /// Sets the options of a socket that many calls share. Ignores errors, because the socket also

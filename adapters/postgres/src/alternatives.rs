@@ -1,30 +1,6 @@
-//! Tries hosts or addresses in turn, so that a silent one does not hide the next.
+//! Combines the errors of several attempts to connect.
 
-use std::time::Duration;
-
-use futures_util::stream::{FuturesUnordered, StreamExt};
-use leasehold_core::{Error, ErrorKind, Result};
-
-/// The time after which the next attempt starts beside those that have no result.
-///
-/// Waiting for their timeouts would take longer than the renewal of a lease can wait.
-const HEAD_START: Duration = Duration::from_secs(2);
-
-/// Starts the attempts in order, and returns the first success.
-pub(crate) async fn first_success<T>(attempts: Vec<impl Future<Output = Result<T>>>) -> Result<T> {
-    let mut waiting = attempts.into_iter();
-    let mut running = FuturesUnordered::new();
-    let mut errors = Vec::new();
-    loop {
-        running.extend(waiting.next());
-        match tokio::time::timeout(HEAD_START, running.next()).await {
-            Ok(Some(Ok(success))) => return Ok(success),
-            Ok(Some(Err(error))) => errors.push(error),
-            Ok(None) => return Err(combine(errors)),
-            Err(_) => {}
-        }
-    }
-}
+use leasehold_core::{Error, ErrorKind};
 
 /// Returns one error for several attempts: the first refusal, or else all reasons.
 pub(crate) fn combine(mut errors: Vec<Error>) -> Error {

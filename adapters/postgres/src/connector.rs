@@ -3,10 +3,11 @@
 use std::{fmt, io, sync::Arc, time::Duration};
 
 use leasehold_core::{Environment, Error, ErrorKind, Result, WatchRegistry};
+use leasehold_net::{ADDRESS_HEAD_START, first_success};
 use tokio_postgres::{Config, config::SslMode, error::SqlState};
 
 use crate::{
-    alternatives::{combine, first_success},
+    alternatives::combine,
     error::{from_postgres, standby},
     hosts::Host,
     io_thread::IoThread,
@@ -22,6 +23,8 @@ use crate::{
 
 /// The default time limit for connecting to one address.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time after which the next host is tried. The renewal of a lease cannot wait for a timeout.
+const HOST_HEAD_START: Duration = Duration::from_secs(2);
 /// The default time for which a call waits without progress. It is longer than a wait for a lock.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -102,7 +105,7 @@ impl Connector {
         let connect = async move {
             let attempts =
                 this.hosts.iter().map(|host| this.connect_to_host(host, watches.as_ref())).collect();
-            first_success(this.in_order(attempts)).await
+            first_success(this.in_order(attempts), HOST_HEAD_START).await.map_err(combine)
         };
         thread.run(Box::pin(connect)).await
     }
@@ -137,7 +140,8 @@ impl Connector {
         let addresses = self.with_timeout(host, lookup).await?;
         let attempt =
             |address| self.with_timeout(host, Box::pin(self.connect_to_address(host, address, watches)));
-        first_success(self.in_order(addresses.iter().map(attempt).collect())).await
+        let attempts = self.in_order(addresses.iter().map(attempt).collect());
+        first_success(attempts, ADDRESS_HEAD_START).await.map_err(combine)
     }
 
     async fn with_timeout<T>(&self, host: &Host, attempt: impl Future<Output = Result<T>>) -> Result<T> {

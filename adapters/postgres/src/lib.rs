@@ -87,9 +87,9 @@
 //!
 //! # Time limits
 //!
-//! - Each address of each host has 10 seconds to connect (`connect_timeout`). After 2 seconds
-//!   without a result, the next one is tried beside it. Failures to connect are retried for 2
-//!   seconds.
+//! - Each address of each host has 10 seconds to connect (`connect_timeout`). After 250 ms
+//!   without a result, the next address is tried beside it, and after 2 seconds the next host.
+//!   Failures to connect are retried for 2 seconds.
 //! - A connection is closed if a call has waited for `timeout` and no byte was transferred. A large
 //!   value on a slow network can take longer.
 //! - A read, and a write that was certainly not applied, are sent up to 10 times. After the second
@@ -181,10 +181,8 @@ mod session;
 mod socket;
 
 // TLS.
-mod certificate;
 mod tls;
 mod tls_stream;
-mod verifier;
 
 // The database: its tables, and the statements.
 mod database;

@@ -7,8 +7,9 @@ use std::{
 };
 
 use leasehold_core::{Error, ErrorKind, Result};
+use leasehold_net::{Certificate, Roots, Verifier};
 use rustls::{
-    ClientConfig, RootCertStore, SupportedProtocolVersion,
+    ClientConfig, SupportedProtocolVersion,
     crypto::{CryptoProvider, ring},
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
     sign::{CertifiedKey, SingleCertAndKey},
@@ -16,11 +17,7 @@ use rustls::{
 };
 use tokio_postgres::config::SslMode;
 
-use crate::{
-    certificate::Certificate,
-    url::Parameters,
-    verifier::{Roots, Verifier},
-};
+use crate::url::Parameters;
 
 /// What the client checks of the server's certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +35,7 @@ pub(crate) struct TlsSettings {
     check: Check,
     /// `None` selects the CAs of the system.
     root_file: Option<PathBuf>,
-    system_roots: OnceLock<Arc<RootCertStore>>,
+    system_roots: OnceLock<Roots>,
     certificate_file: Option<PathBuf>,
     key_file: Option<PathBuf>,
     versions: Vec<&'static SupportedProtocolVersion>,
@@ -108,6 +105,7 @@ impl TlsSettings {
         let verifier = Verifier {
             roots: (self.check != Check::Nothing).then(|| self.roots()).transpose()?,
             checks_host: self.check == Check::AuthorityAndHost,
+            follows_libpq: true,
             algorithms: provider.signature_verification_algorithms,
         };
         let builder = ClientConfig::builder_with_provider(provider.clone())
@@ -131,23 +129,11 @@ impl TlsSettings {
     }
 
     fn roots(&self) -> Result<Roots> {
-        let store = |certificates: Vec<CertificateDer<'static>>| {
-            let mut store = RootCertStore::empty();
-            store.add_parsable_certificates(certificates);
-            Arc::new(store)
-        };
         let roots = match &self.root_file {
-            Some(file) => {
-                let own = certificates("sslrootcert", file)?;
-                Roots { store: store(own.clone()), own }
-            }
-            None => {
-                let system =
-                    self.system_roots.get_or_init(|| store(rustls_native_certs::load_native_certs().certs));
-                Roots { store: system.clone(), own: Vec::new() }
-            }
+            Some(file) => Roots::own(certificates("sslrootcert", file)?),
+            None => self.system_roots.get_or_init(Roots::system).clone(),
         };
-        if roots.store.is_empty() {
+        if roots.is_empty() {
             let message = "there are no root certificates; name the file of the server's CA in sslrootcert";
             return Err(Error::new(ErrorKind::Unavailable, message));
         }

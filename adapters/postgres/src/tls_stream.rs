@@ -12,13 +12,14 @@ use std::{
 };
 
 use leasehold_core::BoxFuture;
+use leasehold_net::Certificate;
 use rustls::pki_types::ServerName;
 use sha2::{Digest, Sha256, Sha384, Sha512};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::tls::{self, ChannelBinding, TlsConnect};
 use tokio_rustls::{TlsConnector, client};
 
-use crate::{certificate::Certificate, socket::Socket, tls::TlsSettings};
+use crate::{socket::Socket, tls::TlsSettings};
 
 /// Starts TLS on one connection.
 #[derive(Clone)]

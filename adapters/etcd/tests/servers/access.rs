@@ -5,7 +5,7 @@ use leasehold_core::{ChangeStream, Error, ErrorKind, Key, Result, Store, WatchSc
 use leasehold_etcd::{Etcd, EtcdBuilder};
 use leasehold_fault_proxy::ReservedPort;
 use leasehold_testkit::etcd::{Cluster, call_json, connect};
-use rcgen::generate_simple_self_signed;
+use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd, generate_simple_self_signed};
 use tempfile::TempDir;
 
 async fn watch(store: &Store) -> Result<ChangeStream> {
@@ -78,6 +78,36 @@ async fn user_with_a_role_can_use_its_prefix() {
     ] {
         assert_eq!(error.kind(), ErrorKind::PermissionDenied, "{error}");
         assert!(!error.is_indeterminate(), "{error}");
+    }
+}
+
+/// `openssl req -x509` marks its certificate as that of a CA.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn self_signed_ca_needs_its_host_and_validity() {
+    let directory = TempDir::new().unwrap();
+    let [certificate_file, key_file] =
+        ["crt", "key"].map(|name| format!("{}/{name}", directory.path().display()));
+    let key = KeyPair::generate().unwrap();
+    std::fs::write(&key_file, key.serialize_pem()).unwrap();
+    let install = |host: &str, last_year| {
+        let mut parameters = CertificateParams::new([host.to_owned()]).unwrap();
+        parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        parameters.not_after = date_time_ymd(last_year, 1, 1);
+        let pem = parameters.self_signed(&key).unwrap().pem();
+        std::fs::write(&certificate_file, &pem).unwrap();
+        pem
+    };
+    let valid = install("127.0.0.1", 2999);
+    let arguments = ["--cert-file", &certificate_file, "--key-file", &key_file];
+    let Some(cluster) = Cluster::start_with(1, &arguments).await else { return };
+    let builder = Etcd::connect(cluster.addresses());
+    Store::new(connect(builder.clone().ca(valid)).await).put("k", "1").await.unwrap();
+    // The server reads its certificate for each connection.
+    for (host, last_year, reason) in
+        [("etcd.example", 2999, "not valid for name"), ("127.0.0.1", 2020, "Expired")]
+    {
+        let error = open_error(builder.clone().ca(install(host, last_year))).await;
+        assert!(error.message().contains(reason), "{error}");
     }
 }
 

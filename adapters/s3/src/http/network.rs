@@ -10,12 +10,13 @@ use std::{
 use http::{Uri, header, uri::Scheme};
 use hyper_util::{
     client::{
-        legacy::connect::{HttpConnector, proxy::Tunnel},
+        legacy::connect::proxy::Tunnel,
         proxy::matcher::{Intercept, Matcher},
     },
     rt::TokioIo,
 };
 use leasehold_core::{Error, ErrorKind, Result, is_loopback};
+use leasehold_net::TcpConnector;
 use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::time;
 use tokio_rustls::TlsConnector;
@@ -44,7 +45,6 @@ pub(super) struct Connector {
     server: Uri,
     proxy: Option<Intercept>,
     tls: Option<(TlsConnector, ServerName<'static>)>,
-    tcp: HttpConnector,
     connect_timeout: Duration,
 }
 
@@ -88,13 +88,7 @@ impl Network {
         } else {
             None
         };
-        let mut tcp = HttpConnector::new();
-        tcp.set_nodelay(true);
-        tcp.enforce_http(false);
-        // The addresses of a host share this time. So the others are still tried if one does not
-        // respond.
-        tcp.set_connect_timeout(Some(self.connect_timeout));
-        Ok(Connector { server: server.clone(), proxy, tls, tcp, connect_timeout: self.connect_timeout })
+        Ok(Connector { server: server.clone(), proxy, tls, connect_timeout: self.connect_timeout })
     }
 
     fn tls(&self) -> Result<Arc<ClientConfig>> {
@@ -145,7 +139,7 @@ impl Connector {
     }
 
     async fn connect_without_timeout(&self) -> Result<Connection, BoxedError> {
-        let (tcp, server) = (self.tcp.clone(), self.server.clone());
+        let (tcp, server) = (TcpConnector { timeout: self.connect_timeout }, self.server.clone());
         let stream = match (&self.proxy, &self.tls) {
             (None, _) => connect_with(tcp, server).await?,
             (Some(proxy), None) => {
@@ -159,6 +153,7 @@ impl Connector {
                 connect_with(tunnel, server).await.map_err(|source| proxy_error(proxy, source))?
             }
         };
+        let _ = stream.inner().set_nodelay(true);
         // Otherwise the kernel accepts megabytes at once, and a slow upload shows no progress.
         #[cfg(target_os = "linux")]
         let _ = socket2::SockRef::from(stream.inner()).set_tcp_notsent_lowat(MAX_UNSENT_BYTES);

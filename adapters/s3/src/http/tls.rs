@@ -3,9 +3,10 @@
 use std::{env, error::Error as StdError, ffi::OsStr, io, sync::Arc};
 
 use leasehold_core::{Error, ErrorKind, Result};
+use leasehold_net::{Roots, Verifier};
 use rustls::{
     AlertDescription::{HandshakeFailure, ProtocolVersion},
-    ClientConfig, RootCertStore,
+    ClientConfig,
     crypto::CryptoProvider,
     pki_types::{CertificateDer, pem::PemObject},
 };
@@ -18,13 +19,12 @@ use rustls::{
 /// - [`InvalidInput`](ErrorKind::InvalidInput) if there is no usable provider of cryptography.
 /// - [`Unavailable`](ErrorKind::Unavailable) if there are no CAs.
 pub(super) fn client_config(default_bundle: Option<&str>) -> Result<ClientConfig> {
-    let builder = ClientConfig::builder_with_provider(provider()?).with_safe_default_protocol_versions();
+    let provider = provider()?;
+    let builder = ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions();
     let builder = builder.map_err(|source| {
         Error::invalid_input("the installed TLS provider is not usable; install another").with_source(source)
     })?;
-    let mut roots = RootCertStore::empty();
-    let native = rustls_native_certs::load_native_certs();
-    roots.add_parsable_certificates(native.certs);
+    let mut roots = Roots::system();
     if let Some(path) = env::var_os("AWS_CA_BUNDLE").filter(|path| !path.is_empty()) {
         add_bundle(&mut roots, "AWS_CA_BUNDLE", &path)?;
     } else if let Some(path) = default_bundle {
@@ -34,7 +34,8 @@ pub(super) fn client_config(default_bundle: Option<&str>) -> Result<ClientConfig
         let message = "this machine has no root certificates; install ca-certificates, or set AWS_CA_BUNDLE";
         return Err(Error::new(ErrorKind::Unavailable, message));
     }
-    Ok(builder.with_root_certificates(roots).with_no_client_auth())
+    let verifier = Verifier::new(roots, provider.signature_verification_algorithms);
+    Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
 }
 
 /// Returns the provider that the program has installed, or else `ring`.
@@ -72,23 +73,21 @@ pub(super) fn explain(error: &(dyn StdError + 'static)) -> Option<&'static str> 
     }
 }
 
-fn add_bundle(roots: &mut RootCertStore, setting: &str, path: &OsStr) -> Result<()> {
+fn add_bundle(roots: &mut Roots, setting: &str, path: &OsStr) -> Result<()> {
     let invalid = |problem: &str| {
         Error::invalid_input(format!(
             "{setting} names {path:?}, which {problem}; name a file with certificates in PEM format"
         ))
     };
-    let certificates = CertificateDer::pem_file_iter(path)
-        .map_err(|source| invalid("cannot be read").with_source(source))?;
-    let previous_len = roots.len();
+    let mut certificates = CertificateDer::pem_file_iter(path)
+        .map_err(|source| invalid("cannot be read").with_source(source))?
+        .peekable();
+    certificates.peek().ok_or_else(|| invalid("holds no certificate"))?;
     for certificate in certificates {
         let certificate = certificate.map_err(|source| invalid("is damaged").with_source(source))?;
         roots
             .add(certificate)
             .map_err(|source| invalid("holds an invalid certificate").with_source(source))?;
-    }
-    if roots.len() == previous_len {
-        return Err(invalid("holds no certificate"));
     }
     Ok(())
 }

@@ -11,7 +11,10 @@ use std::{
 use leasehold_conformance::{Effort, Fixture, Options, Subject, run};
 use leasehold_core::{ErrorKind, Store};
 use leasehold_memory::Memory;
-use rcgen::{CertifiedKey, KeyPair, generate_simple_self_signed};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedKey, IsCa, KeyPair, date_time_ymd,
+    generate_simple_self_signed,
+};
 use rustls::{
     ServerConfig,
     crypto::{GetRandomFailed, SecureRandom, ring},
@@ -32,7 +35,13 @@ const LARGE: usize = 24 << 20;
 /// Returns the certificate, the URL, and the number of connections.
 pub(crate) async fn start_tls(backend: SocketAddr) -> (CertifiedKey<KeyPair>, String, Arc<AtomicUsize>) {
     let names = ["127.0.0.1".to_owned(), "s3.example".to_owned()];
-    let certified = generate_simple_self_signed(names).unwrap();
+    start_tls_with(backend, generate_simple_self_signed(names).unwrap()).await
+}
+
+async fn start_tls_with(
+    backend: SocketAddr,
+    certified: CertifiedKey<KeyPair>,
+) -> (CertifiedKey<KeyPair>, String, Arc<AtomicUsize>) {
     #[expect(deprecated, reason = "the other provider, aws-lc, takes minutes to compile")]
     let mut config = ServerConfig::builder_with_provider(ring::default_provider().into())
         .with_safe_default_protocol_versions()
@@ -151,6 +160,33 @@ async fn server_with_untrusted_certificate_gets_no_request() {
     let error = store.put("k", "v").await.unwrap_err();
     assert_eq!((error.kind(), error.is_indeterminate()), (ErrorKind::Unavailable, false), "{error}");
     assert!(error.to_string().contains("is not trusted"), "{error}");
+}
+
+/// `openssl req -x509` marks its certificate as that of a CA.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn self_signed_ca_needs_its_host_and_validity() {
+    let Some(url) = server_url_from_parent() else {
+        let server = serve(Store::new(Memory::new())).await;
+        for (host, last_year, expected) in [
+            ("127.0.0.1", 2999, "Ok(None)"),
+            ("s3.example", 2999, "NotValidForName"),
+            ("127.0.0.1", 2020, "Expired"),
+        ] {
+            let mut parameters = CertificateParams::new([host.to_owned()]).unwrap();
+            parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+            parameters.not_after = date_time_ymd(last_year, 1, 1);
+            let signing_key = KeyPair::generate().unwrap();
+            let certified = CertifiedKey { cert: parameters.self_signed(&signing_key).unwrap(), signing_key };
+            let ca_bundle = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&ca_bundle, certified.cert.pem()).unwrap();
+            let (_, url, _) = start_tls_with(server.address(), certified).await;
+            let variables = [("AWS_CA_BUNDLE", ca_bundle.path().to_str().unwrap()), ("EXPECTED", expected)];
+            run_in_child("tls::self_signed_ca_needs_its_host_and_validity", &url, &variables).await;
+        }
+        return;
+    };
+    let result = format!("{:?}", Store::new(bucket(url).max_attempts(1).await.unwrap()).head("k").await);
+    assert!(result.contains(&std::env::var("EXPECTED").unwrap()), "{result}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

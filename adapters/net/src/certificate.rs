@@ -15,11 +15,12 @@ use x509_parser::{
 };
 
 /// A certificate that is not verified.
-pub(crate) struct Certificate<'a>(X509Certificate<'a>);
+#[derive(Debug)]
+pub struct Certificate<'a>(X509Certificate<'a>);
 
 impl<'a> Certificate<'a> {
     /// Returns `None` if `der` is not a certificate.
-    pub(crate) fn parse(der: &'a [u8]) -> Option<Self> {
+    pub fn parse(der: &'a [u8]) -> Option<Self> {
         X509Certificate::from_der(der).ok().map(|(_, certificate)| Self(certificate))
     }
 
@@ -28,12 +29,12 @@ impl<'a> Certificate<'a> {
     }
 
     /// Returns the whole `SubjectPublicKeyInfo`, encoded in DER.
-    pub(crate) fn public_key(&self) -> &'a [u8] {
+    pub fn public_key(&self) -> &'a [u8] {
         self.0.subject_pki.raw
     }
 
     /// Returns the encoded identifier of the algorithm with which the issuer has signed.
-    pub(crate) fn signature_oid(&self) -> &[u8] {
+    pub fn signature_oid(&self) -> &[u8] {
         self.0.signature_algorithm.algorithm.as_bytes()
     }
 
