@@ -1,6 +1,7 @@
 //! An object store as a Leasehold adapter.
 
 mod batch;
+mod late_keys;
 #[cfg(any(feature = "azure-base", feature = "gcp-base"))]
 mod level;
 mod list;

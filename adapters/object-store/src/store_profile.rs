@@ -83,6 +83,8 @@ pub(crate) enum ListOrder {
     Ascending,
     /// Probably ascending. The adapter checks the order up to the end of the list.
     AssumedAscending,
+    /// The same, but a key can arrive after the keys that continue it, as on R2.
+    LateKeys,
     /// Any order. The adapter collects and sorts the entries.
     Unordered { max_entries: usize },
 }
@@ -136,10 +138,16 @@ impl StoreProfile {
     ///
     /// Versions are ETags, which repeat if a value does. The profile does not claim
     /// [`lists_ascending`](Self::lists_ascending), because directory buckets have another order.
+    /// R2 can list `a` after `a.gz`. To repair that, a list reads up to 1,000 keys ahead, and then
+    /// looks `a` up.
     ///
     /// This profile has been tested against MinIO, but not against Amazon S3.
     pub const fn s3() -> Self {
-        Self::unknown().linearizable().durable().conditional_puts().attributes()
+        Self { list_order: ListOrder::LateKeys, ..Self::unknown() }
+            .linearizable()
+            .durable()
+            .conditional_puts()
+            .attributes()
     }
 
     /// Returns the profile of Google Cloud Storage.

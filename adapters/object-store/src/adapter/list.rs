@@ -6,7 +6,7 @@ use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use leasehold_core::{Entry, Error, ErrorKind, Key, ListOptions, Metadata, Result};
 use object_store::{ObjectMeta, path::Path};
 
-use super::profiled_store::ProfiledStore;
+use super::{late_keys, profiled_store::ProfiledStore};
 use crate::{VersionSource, error, store_profile::ListOrder};
 
 /// The number of versions that are requested at the same time if lists do not contain them.
@@ -16,7 +16,9 @@ type ListedObjects = BoxStream<'static, Result<(Key, ObjectMeta)>>;
 
 pub(super) fn list(store: Arc<ProfiledStore>, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
     let objects = match store.profile.list_order {
-        ListOrder::Ascending | ListOrder::AssumedAscending => list_ascending(&store, options),
+        ListOrder::Ascending | ListOrder::AssumedAscending | ListOrder::LateKeys => {
+            list_ascending(&store, options)
+        }
         ListOrder::Unordered { max_entries } => list_sorted(&store, options, max_entries),
     };
     let max_concurrent = match store.profile.version_source {
@@ -94,12 +96,11 @@ pub(super) fn matching_key(options: &ListOptions, object: &ObjectMeta) -> Option
 }
 
 fn list_ascending(store: &Arc<ProfiledStore>, options: ListOptions) -> ListedObjects {
-    let list = AscendingList {
-        store: store.clone(),
-        objects: list_folder(store, &options),
-        options,
-        last_locations: Vec::new(),
-    };
+    let mut objects = list_folder(store, &options);
+    if store.profile.list_order == ListOrder::LateKeys {
+        objects = late_keys::reorder(store.clone(), objects, options.clone());
+    }
+    let list = AscendingList { store: store.clone(), objects, options, last_locations: Vec::new() };
     stream::try_unfold(list, |mut list| async move { Ok(list.next().await?.map(|object| (object, list))) })
         .boxed()
 }

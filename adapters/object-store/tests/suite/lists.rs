@@ -4,9 +4,12 @@ use std::sync::Arc;
 
 use leasehold_core::{Entry, ErrorKind, Result, Store};
 use leasehold_object_store::{ObjectStoreAdapter, StoreProfile};
-use object_store::local::LocalFileSystem;
+use object_store::{ObjectStoreExt, local::LocalFileSystem};
 
-use crate::support::{assert_not_applied, minimal_profile, new_flaky, open_with};
+use crate::{
+    flaky_store::FlakyStore,
+    support::{assert_not_applied, minimal_profile, new_flaky, open_with},
+};
 
 fn keys(entries: Vec<Entry>) -> Vec<String> {
     entries.iter().map(|entry| entry.key.to_string()).collect()
@@ -48,6 +51,53 @@ async fn folder_marker_is_not_out_of_order() {
     assert!(list().await.is_err());
     flaky.set_listed_names(vec!["logs", "logs-old/x", "logs", "logs/a"]);
     assert_eq!(list().await.unwrap(), ["logs", "logs-old/x", "logs/a"]);
+}
+
+/// Stores `names`, and lists them in the order of R2.
+async fn like_r2(names: &[&'static str]) -> (Arc<FlakyStore>, Store) {
+    let (flaky, _) = new_flaky();
+    let mut names = names.to_vec();
+    for name in &names {
+        flaky.inner().put(&(*name).into(), "v".into()).await.expect("the store is in memory");
+    }
+    names.sort_by_key(|name| format!("{name}/"));
+    flaky.set_listed_names(names);
+    let store = open_with(&flaky, StoreProfile::s3());
+    (flaky, store)
+}
+
+#[tokio::test]
+async fn order_of_r2_is_repaired() {
+    let names = ["a", "a-1", "a-1.gz", "a.gz", "a.gz.sig", "a/-", "a/b", "a/b c", "a0", "b.gz", "c", "c!"];
+    let (_, store) = like_r2(&names).await;
+    for prefix in ["", "a", "a-", "a.gz", "a/", "c"] {
+        let expected = Vec::from_iter(names.into_iter().filter(|name| name.starts_with(prefix)));
+        assert_eq!(keys(store.list(prefix).await.unwrap()), expected);
+        for (position, start) in expected.iter().enumerate() {
+            assert_eq!(keys(store.list(prefix).start_after(*start).await.unwrap()), expected[position + 1..]);
+        }
+    }
+}
+
+#[tokio::test]
+async fn late_key_after_many_others_is_looked_up_once() {
+    let mut names = vec!["log"];
+    names.extend((0..1_100).map(|number| &*format!("log-{number:04}").leak()));
+    for names in [&names[..], &names[1..]] {
+        let (flaky, store) = like_r2(names).await;
+        flaky.take_request_count();
+        assert_eq!(keys(store.list("").all().await.unwrap()), names);
+        assert_eq!(flaky.take_request_count(), 2);
+    }
+}
+
+#[tokio::test]
+async fn profile_of_s3_omits_markers_and_refuses_other_orders() {
+    let (flaky, store) = like_r2(&["a", "b", "c", "logs-old/x", "logs/a"]).await;
+    flaky.set_listed_names(vec!["logs-old/x", "logs", "logs/a"]);
+    assert_eq!(keys(store.list("").all().await.unwrap()), ["logs-old/x", "logs/a"]);
+    flaky.set_listed_names(vec!["a", "c", "b"]);
+    assert!(store.list("").all().await.unwrap_err().message().contains("out of order"));
 }
 
 #[tokio::test]
