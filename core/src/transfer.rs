@@ -3,8 +3,10 @@
 mod abort;
 mod download;
 mod link;
+mod sts;
 mod upload;
 
 pub use abort::{PendingAbort, aborts_sent};
 pub use link::{Link, Outage, Upload};
+pub use sts::STS_OUTAGE_CODES;
 pub use upload::{MAX_PARTS, PartSizes, send_parts};

@@ -18,8 +18,8 @@ use crate::{
     ObjectStoreAdapter, StoreProfile,
     adapter::PagedLists,
     connection_options::{self, ConnectionOptions},
-    credentials::{Bearer, Credentials},
-    transport::Connector,
+    credentials::Credentials,
+    transport::{Bearer, Connector},
 };
 
 /// Container names that break the usual rules and that Azure itself defines.

@@ -13,21 +13,26 @@ use leasehold_core::{Clock, SystemClock};
 use object_store::{CredentialProvider, Result};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::transport::TokenSource;
-
 /// The time for which an access token is used after its provider has last returned it.
 ///
 /// Providers do not reveal the expiry, but start to renew a token at least four minutes before it.
-/// If a token expires earlier, the refused request waits for the new one.
+/// If a token of Google or Azure expires earlier, the refused request waits for the new one.
 const MAX_REUSE: Duration = Duration::from_secs(3 * 60);
 
 type Provider<T> = Arc<dyn CredentialProvider<Credential = T>>;
+/// A credential, and the time until which it is used during a renewal.
+type Reusable<T> = (Arc<T>, Duration);
 type Load<T> = dyn Fn(&str) -> Result<Provider<T>> + Send + Sync;
 
-/// A credential that requests can contain in the header `Authorization`.
-pub(crate) trait Bearer: Send + Sync + 'static {
-    /// Returns `None` if the credential is not an access token.
-    fn token(&self) -> Option<&str>;
+/// Wraps a provider of `object_store`, so that requests continue during an outage of its source.
+///
+/// Such a provider renews its credentials five minutes before they expire. Until it succeeds, each
+/// request waits or fails. The wrapper renews them in a task, and returns the last credentials for
+/// up to three minutes. See [a client for leases](crate#a-client-for-leases) for an example.
+pub fn renew_in_background<T: Send + Sync + 'static>(
+    provider: Arc<dyn CredentialProvider<Credential = T>>,
+) -> Arc<dyn CredentialProvider<Credential = T>> {
+    Credentials::new(None, String::new(), move |_| Ok(provider.clone())).expect("the closure cannot fail")
 }
 
 /// A provider of `object_store`, which is replaced when its file has changed.
@@ -41,19 +46,11 @@ struct State<T> {
     /// The content of the file that `provider` has.
     content: String,
     provider: Provider<T>,
-    /// The last credential, and the time until which it is used during a renewal.
-    last: Option<(Arc<T>, Duration)>,
-    renewal: Option<AbortOnDropHandle<Result<Arc<T>>>>,
+    last: Option<Reusable<T>>,
+    renewal: Option<AbortOnDropHandle<Result<Reusable<T>>>>,
 }
 
-impl<T> State<T> {
-    fn remember(&mut self, credential: Arc<T>) -> Arc<T> {
-        self.last = Some((credential.clone(), SystemClock.monotonic() + MAX_REUSE));
-        credential
-    }
-}
-
-impl<T: Bearer> Credentials<T> {
+impl<T: Send + Sync + 'static> Credentials<T> {
     /// Starts with the `content` that `file` has. `load` returns the provider for a content.
     pub(crate) fn new(
         file: Option<PathBuf>,
@@ -67,13 +64,20 @@ impl<T: Bearer> Credentials<T> {
     /// Returns a credential that is in use, and continues its renewal in the background.
     fn without_waiting(&self) -> Option<Arc<T>> {
         let mut state = self.lock();
+        // The provider does not keep a credential that expires soon, and may not return it again.
+        if let Some(renewal) = state.renewal.take_if(|renewal| renewal.is_finished())
+            && let Some(Ok(Ok(renewed))) = renewal.now_or_never()
+            && state.last.as_ref().is_none_or(|(_, end)| *end <= renewed.1)
+        {
+            state.last = Some(renewed);
+        }
         let (last, _) = state.last.clone().filter(|(_, end)| SystemClock.monotonic() < *end)?;
-        if state.renewal.as_ref().is_none_or(AbortOnDropHandle::is_finished) {
-            let provider = state.provider.clone();
-            let mut request = async move { provider.get_credential().await }.boxed();
+        if state.renewal.is_none() {
+            let mut request = fetch(state.provider.clone()).boxed();
             // A provider responds immediately unless it renews its access token.
             match (&mut request).now_or_never() {
-                Some(result) => return Some(result.map_or(last, |credential| state.remember(credential))),
+                Some(Ok(current)) => return Some(state.last.insert(current).0.clone()),
+                Some(Err(_)) => {}
                 None => state.renewal = Some(AbortOnDropHandle::new(tokio::spawn(request))),
             }
         }
@@ -81,7 +85,7 @@ impl<T: Bearer> Credentials<T> {
     }
 
     /// Returns the credential for the current content of the file. Waits for its renewal.
-    async fn reload(&self) -> Result<Arc<T>> {
+    pub(crate) async fn reload(&self) -> Result<Arc<T>> {
         let provider = {
             let mut state = self.lock();
             // While the file is being replaced, it can be missing or incomplete.
@@ -93,7 +97,7 @@ impl<T: Bearer> Credentials<T> {
             }
             state.provider.clone()
         };
-        provider.get_credential().await.map(|credential| self.lock().remember(credential))
+        fetch(provider).await.map(|current| self.lock().last.insert(current).0.clone())
     }
 
     fn lock(&self) -> MutexGuard<'_, State<T>> {
@@ -102,7 +106,7 @@ impl<T: Bearer> Credentials<T> {
 }
 
 #[async_trait]
-impl<T: Bearer> CredentialProvider for Credentials<T> {
+impl<T: Send + Sync + 'static> CredentialProvider for Credentials<T> {
     type Credential = T;
 
     async fn get_credential(&self) -> Result<Arc<T>> {
@@ -113,11 +117,8 @@ impl<T: Bearer> CredentialProvider for Credentials<T> {
     }
 }
 
-#[async_trait]
-impl<T: Bearer> TokenSource for Credentials<T> {
-    async fn token_after_refusal(&self) -> Option<String> {
-        self.reload().await.ok()?.token().map(str::to_owned)
-    }
+async fn fetch<T>(provider: Provider<T>) -> Result<Reusable<T>> {
+    Ok((provider.get_credential().await?, SystemClock.monotonic() + MAX_REUSE))
 }
 
 impl<T> fmt::Debug for Credentials<T> {

@@ -15,15 +15,16 @@
 //! ```
 //! # use std::sync::Arc;
 //! # use leasehold_core::Store;
-//! # use leasehold_object_store::{ObjectStoreAdapter, StoreProfile};
+//! # use leasehold_object_store::{ObjectStoreAdapter, StoreProfile, renew_in_background};
 //! use object_store::{ClientConfigKey, RetryConfig};
 //! use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 //!
 //! fn store_for_leases(builder: AmazonS3Builder) -> object_store::Result<Store> {
-//!     let client = builder
+//!     let builder = builder
 //!         .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::PoolMaxIdlePerHost), "0")
-//!         .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
-//!         .build()?;
+//!         .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() });
+//!     let credentials = renew_in_background(builder.clone().build()?.credentials().clone());
+//!     let client = builder.with_credentials(credentials).build()?;
 //!     let profile = StoreProfile::s3().without_internal_retries();
 //!     Ok(Store::new(ObjectStoreAdapter::new(Arc::new(client), profile)))
 //! }
@@ -32,12 +33,14 @@
 //! Leases are renewed on a runtime of their own, and a connection belongs to the runtime that
 //! opened it. With a shared pool, a blocked runtime of the program stops the renewals, and the end
 //! of the last lease breaks the program's downloads. A client that retries by itself makes each
-//! conflict [indeterminate](StoreProfile::with_internal_retries).
+//! conflict [indeterminate](StoreProfile::with_internal_retries). Without
+//! [`renew_in_background`], a short outage of the source of credentials can end a lease.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 // An object store as a Leasehold store.
 mod adapter;
+mod credentials;
 mod error;
 mod key_names;
 mod store_profile;
@@ -47,8 +50,6 @@ mod store_profile;
 mod azure;
 #[cfg(any(feature = "azure-base", feature = "gcp-base"))]
 mod connection_options;
-#[cfg(any(feature = "azure-base", feature = "gcp-base"))]
-mod credentials;
 #[cfg(feature = "gcp-base")]
 mod google;
 #[cfg(any(feature = "azure-base", feature = "gcp-base"))]
@@ -67,6 +68,7 @@ pub use adapter::ObjectStoreAdapter;
 pub use as_object_store::AsObjectStore;
 #[cfg(feature = "azure-base")]
 pub use azure::Azure;
+pub use credentials::renew_in_background;
 #[cfg(feature = "gcp-base")]
 pub use google::Google;
 /// The crate `object_store`, in the version that the bridge uses.

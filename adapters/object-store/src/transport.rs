@@ -22,7 +22,7 @@ use object_store::{
     },
 };
 
-use crate::list_page;
+use crate::{credentials::Credentials, list_page};
 
 /// The number of times that a request is sent.
 const MAX_ATTEMPTS: u32 = 5;
@@ -45,6 +45,19 @@ const CONDITIONS: [&str; 3] = ["if-match", "if-none-match", "x-goog-if-generatio
 pub(crate) trait TokenSource: fmt::Debug + Send + Sync {
     /// Returns the access token for the next request, after the service has refused one.
     async fn token_after_refusal(&self) -> Option<String>;
+}
+
+/// A credential that requests can contain in the header `Authorization`.
+pub(crate) trait Bearer: Send + Sync + 'static {
+    /// Returns `None` if the credential is not an access token.
+    fn token(&self) -> Option<&str>;
+}
+
+#[async_trait]
+impl<T: Bearer> TokenSource for Credentials<T> {
+    async fn token_after_refusal(&self) -> Option<String> {
+        self.reload().await.ok()?.token().map(str::to_owned)
+    }
 }
 
 #[derive(Clone, Debug)]

@@ -18,7 +18,7 @@ use std::{error::Error, sync::Arc};
 use leasehold::{
     Store,
     coordination::{Elections, Leadership, Node},
-    object_store::{ObjectStoreAdapter, StoreProfile},
+    object_store::{ObjectStoreAdapter, StoreProfile, renew_in_background},
 };
 use object_store::{
     ClientConfigKey, ObjectStore, RetryConfig,
@@ -54,10 +54,11 @@ async fn main() -> Result<()> {
 
 /// Builds a client that shares no connection with the program, and that sends each request once.
 fn store_for_leases(builder: AmazonS3Builder) -> Result<Store> {
-    let client = builder
+    let builder = builder
         .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::PoolMaxIdlePerHost), "0")
-        .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
-        .build()?;
+        .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() });
+    let credentials = renew_in_background(builder.clone().build()?.credentials().clone());
+    let client = builder.with_credentials(credentials).build()?;
     let profile = StoreProfile::s3().without_internal_retries();
     Ok(Store::new(ObjectStoreAdapter::new(Arc::new(client), profile)))
 }

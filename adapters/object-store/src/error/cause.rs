@@ -2,7 +2,7 @@
 
 use std::{error, io, iter};
 
-use leasehold_core::{Error, ErrorKind};
+use leasehold_core::{Error, ErrorKind, transfer::STS_OUTAGE_CODES};
 
 /// The start of the message of an error response.
 ///
@@ -39,6 +39,8 @@ pub(super) enum Cause {
     Busy,
     /// An error response with status 503 for a request that was probably not applied.
     Overloaded,
+    /// An error response with status 400 that is worth a retry, as the source of credentials sends.
+    Outage,
     Io(io::ErrorKind),
     Http(object_store::client::HttpErrorKind),
     /// A TLS handshake that has failed.
@@ -66,7 +68,9 @@ impl Cause {
             }
             let text = error.to_string();
             let status = text.strip_prefix(STATUS_PREFIX).and_then(|rest| rest.get(..3)?.parse().ok());
+            let has_code = |code| text.contains(&format!("<Code>{code}</Code>"));
             match status {
+                Some(400) if STS_OUTAGE_CODES.into_iter().any(has_code) => return Self::Outage,
                 Some(503) if text.contains(BUSY_CODE) => return Self::Busy,
                 Some(503) if OVERLOADED_CODES.iter().any(|code| text.contains(code)) => {
                     return Self::Overloaded;

@@ -91,6 +91,10 @@ fn classify_cause(cause: Cause) -> ErrorClass {
         Cause::Status(status) => classify_status(status),
         Cause::Busy => classify_status(429),
         Cause::Overloaded => classify_status(503),
+        Cause::Outage => ErrorClass::not_applied(
+            ErrorKind::Unavailable,
+            "the service or the source of credentials cannot handle the request; try again later",
+        ),
         Cause::Io(kind) => classify_io(kind),
         Cause::Http(kind) => classify_http(kind),
         Cause::Tls => ErrorClass::not_applied(

@@ -7,8 +7,8 @@ use object_store::gcp::{GcpCredential, GoogleCloudStorageBuilder, GoogleConfigKe
 
 use crate::{
     connection_options,
-    credentials::{Bearer, Credentials},
-    transport::Connector,
+    credentials::Credentials,
+    transport::{Bearer, Connector},
 };
 
 /// The file that `gcloud auth application-default login` writes, below the directory in a variable.

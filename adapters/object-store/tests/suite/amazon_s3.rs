@@ -17,7 +17,7 @@ use leasehold_coordination::{Elections, Leases, Locks, Node, Token, Ttl, Wait, t
 use leasehold_core::{Capability, ErrorKind, Store};
 use leasehold_fault_proxy::{Bug, ErrorResponse, Fault, FaultProxy, Rates, RequestMatcher, Until};
 use leasehold_memory::Memory;
-use leasehold_object_store::{AsObjectStore, ObjectStoreAdapter, StoreProfile};
+use leasehold_object_store::{AsObjectStore, ObjectStoreAdapter, StoreProfile, renew_in_background};
 use leasehold_s3::S3;
 use leasehold_s3_server::{S3Server, ServerHandle};
 use leasehold_testkit::{
@@ -46,22 +46,30 @@ fn default_store(builder: AmazonS3Builder) -> Store {
 }
 
 /// The recipe of the crate's documentation.
-fn store_for_leases(builder: AmazonS3Builder) -> Store {
-    let client = builder
+pub(crate) fn store_for_leases(builder: AmazonS3Builder) -> Store {
+    let builder = client_without_retries(builder);
+    let credentials = renew_in_background(builder.clone().build().unwrap().credentials().clone());
+    without_retries(builder.with_credentials(credentials))
+}
+
+pub(crate) fn client_without_retries(builder: AmazonS3Builder) -> AmazonS3Builder {
+    builder
         .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::PoolMaxIdlePerHost), "0")
         .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
-        .build();
+}
+
+pub(crate) fn without_retries(builder: AmazonS3Builder) -> Store {
     let profile = StoreProfile::s3().without_internal_retries();
-    Store::new(ObjectStoreAdapter::new(Arc::new(client.unwrap()), profile))
+    Store::new(ObjectStoreAdapter::new(Arc::new(builder.build().unwrap()), profile))
 }
 
 /// Starts a server that does not verify signatures.
-async fn anonymous_server() -> ServerHandle {
+pub(crate) async fn anonymous_server() -> ServerHandle {
     let server = S3Server::new(Store::new(Memory::new())).anonymous().bucket(BUCKET);
     server.bind("127.0.0.1:0").await.unwrap()
 }
 
-fn node(number: usize) -> Node {
+pub(crate) fn node(number: usize) -> Node {
     Node::new(format!("node-{number}")).unwrap()
 }
 

@@ -2,6 +2,7 @@
 
 mod amazon_s3;
 mod conformance;
+mod credential_outages;
 mod integration;
 mod integration_suite;
 
