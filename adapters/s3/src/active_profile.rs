@@ -68,8 +68,15 @@ impl ActiveProfile {
     }
 
     pub(crate) fn uses_dual_stack(&self) -> Result<bool> {
-        let for_all = || self.get("AWS_USE_DUALSTACK_ENDPOINT", "use_dualstack_endpoint");
-        flag("use_dualstack_endpoint", self.setting("s3.use_dualstack_endpoint").or_else(for_all))
+        match self.setting("s3.use_dualstack_endpoint") {
+            None => self.uses_dual_stack_for_all(),
+            for_s3 => flag("use_dualstack_endpoint", for_s3),
+        }
+    }
+
+    /// Returns the setting that also applies to other services than S3.
+    pub(crate) fn uses_dual_stack_for_all(&self) -> Result<bool> {
+        flag("use_dualstack_endpoint", self.get("AWS_USE_DUALSTACK_ENDPOINT", "use_dualstack_endpoint"))
     }
 
     pub(crate) fn uses_acceleration(&self) -> Result<bool> {
@@ -127,6 +134,8 @@ mod tests {
                       s3 =\n  use_dualstack_endpoint = true\n  addressing_style = path";
         let profile = load(config, &[]);
         assert!(profile.uses_fips().unwrap() && profile.uses_dual_stack().unwrap());
+        assert!(!profile.uses_dual_stack_for_all().unwrap());
+        assert!(load("", &[("AWS_USE_DUALSTACK_ENDPOINT", "true")]).uses_dual_stack_for_all().unwrap());
         assert_eq!(profile.ca_bundle().unwrap(), "/ca.pem");
         assert_eq!(profile.addressing_style(), Some(AddressingStyle::Path));
         assert_eq!(profile.endpoint_url("sts").unwrap(), "http://all");

@@ -56,7 +56,8 @@ impl S3Builder {
                     network.clone(),
                     self.environment.clone(),
                 );
-                cached(CredentialProvider::Chain(chain.requires_fips(fips)))
+                let dual_stack = self.dual_stack.map_or_else(|| profile.uses_dual_stack_for_all(), Ok)?;
+                cached(CredentialProvider::Chain(chain.endpoint_variant(fips, dual_stack)))
             }
             #[cfg(feature = "aws")]
             CredentialSource::Provider(provider) => cached(CredentialProvider::Sdk(provider)),

@@ -6,7 +6,7 @@ use leasehold_core::{BoxFuture, Environment, Error, ErrorKind, Result};
 use parking_lot::Mutex;
 
 use super::{credential::Credential, order::Setup, process, source::Source, sts::TokenService};
-use crate::{http::Network, shared_config::SharedConfig, variables::Variables};
+use crate::{aws_host::AwsHost, http::Network, shared_config::SharedConfig, variables::Variables};
 
 /// The default credential chain of AWS.
 pub(crate) struct CredentialChain {
@@ -15,7 +15,7 @@ pub(crate) struct CredentialChain {
     profile: Option<String>,
     /// The region of the Security Token Service.
     region: String,
-    requires_fips: bool,
+    variant: AwsHost,
     network: Arc<Network>,
     environment: Environment,
     /// The name of the source that was chosen last.
@@ -37,12 +37,12 @@ impl CredentialChain {
         environment: Environment,
     ) -> Self {
         let last_source = Mutex::default();
-        Self { variables, profile, region, requires_fips: false, network, environment, last_source }
+        Self { variables, profile, region, variant: AwsHost::default(), network, environment, last_source }
     }
 
-    /// Sets whether requests to the Security Token Service must use a FIPS endpoint.
-    pub(crate) fn requires_fips(self, requires_fips: bool) -> Self {
-        Self { requires_fips, ..self }
+    /// Sets whether STS needs a FIPS endpoint, and whether STS and SSO use those for IPv4 and IPv6.
+    pub(crate) fn endpoint_variant(self, fips: bool, dual_stack: bool) -> Self {
+        Self { variant: AwsHost { fips, dual_stack, ..self.variant }, ..self }
     }
 
     /// Loads the credentials. Reads all files and variables again, because they may have changed.
@@ -89,19 +89,15 @@ impl CredentialChain {
         is_renewal: bool,
     ) -> BoxFuture<'a, Result<Credential>> {
         Box::pin(async move {
-            let (network, requires_fips) = (&*self.network, self.requires_fips);
-            let sts = TokenService {
-                network,
-                region: &self.region,
-                endpoint: endpoints.sts.clone(),
-                requires_fips,
-            };
+            let (network, variant) = (&*self.network, self.variant);
+            let sts =
+                TokenService { network, region: &self.region, endpoint: endpoints.sts.clone(), variant };
             let loaded = match source {
                 Source::Key { key, .. } => Ok(key.clone()),
                 Source::Process { line, .. } => process::load(line).await,
                 Source::SingleSignOn(sso) => {
                     let now = self.environment.clock.wall();
-                    sso.load(network, &self.variables, endpoints.sso.as_deref(), now).await
+                    sso.load(network, &self.variables, endpoints.sso.as_deref(), variant, now).await
                 }
                 Source::WebIdentity { role, token_file } => sts.assume_with_token(role, token_file).await,
                 Source::Role { role, source } => {

@@ -15,7 +15,10 @@ use super::{
     credential::Credential,
     failure::{Cause, Failure},
 };
-use crate::http::{Network, is_link_local};
+use crate::{
+    aws_host::{self, AwsHost},
+    http::{Network, is_link_local},
+};
 
 /// The time limit for a response of a service.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -48,6 +51,20 @@ impl From<IssuedKey> for Credential {
             // Without a time, the credentials are replaced when the server rejects them.
             expires_at: key.expiration.as_deref().and_then(parse_time),
         }
+    }
+}
+
+/// Returns the domain of STS and SSO in `region`. The source is `partitions.json` of botocore.
+pub(super) fn domain(region: &str, variant: AwsHost) -> &'static str {
+    match aws_host::domain(region) {
+        domain if !variant.dual_stack => domain,
+        "amazonaws.com.cn" => "api.amazonwebservices.com.cn",
+        "amazonaws.eu" => "api.amazonwebservices.eu",
+        "c2s.ic.gov" => "api.aws.ic.gov",
+        "cloud.adc-e.uk" => "api.cloud-aws.adc-e.uk",
+        "csp.hci.ic.gov" => "api.aws.hci.ic.gov",
+        "sc2s.sgov.gov" => "api.aws.scloud",
+        _ => "api.aws",
     }
 }
 

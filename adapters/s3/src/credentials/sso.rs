@@ -15,7 +15,7 @@ use super::{
     service,
 };
 use crate::{
-    aws_host,
+    aws_host::AwsHost,
     http::Network,
     shared_config::{Profile, SharedConfig},
     variables::Variables,
@@ -90,13 +90,14 @@ impl SingleSignOn {
         network: &Network,
         variables: &Variables,
         endpoint: Option<&str>,
+        variant: AwsHost,
         now: SystemTime,
     ) -> Result<Credential, Failure> {
         let profile = shlex::try_quote(&self.profile).unwrap_or("NAME".into());
         let advice = format!("run \"aws sso login --profile {profile}\"");
         let token = self.token(variables, now, &advice)?;
         let url = variables.get("AWS_SSO_ENDPOINT").unwrap_or_else(|| {
-            let portal = format!("https://portal.sso.{}.{}", self.region, aws_host::domain(&self.region));
+            let portal = portal(&self.region, variant);
             format!("{}/federation/credentials", endpoint.unwrap_or(&portal).trim_end_matches('/'))
         });
         let query = service::encode(&[("role_name", &self.role_name), ("account_id", &self.account_id)]);
@@ -127,9 +128,25 @@ impl SingleSignOn {
     }
 }
 
+fn portal(region: &str, variant: AwsHost) -> String {
+    format!("https://portal.sso.{region}.{}", service::domain(region, variant))
+}
+
 /// Returns the SHA-1 of a text in hexadecimal, as the AWS CLI names its cache files.
 pub(super) fn hex_sha1(text: &[u8]) -> String {
     let mut hex = String::new();
     crate::sign::push_hex(&mut hex, &Sha1::digest(text));
     hex
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn portal_depends_on_dual_stack() {
+        let url = |dual_stack| portal("eu-west-1", AwsHost { dual_stack, ..AwsHost::default() });
+        assert_eq!(url(false), "https://portal.sso.eu-west-1.amazonaws.com");
+        assert_eq!(url(true), "https://portal.sso.eu-west-1.api.aws");
+    }
 }

@@ -6,6 +6,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use http::{HeaderValue, Request, Response, Uri, header};
+use leasehold_core::transfer::STS_OUTAGE_CODES;
 use percent_encoding::utf8_percent_encode;
 use serde::Deserialize;
 
@@ -15,23 +16,11 @@ use super::{
     service::{self, IssuedKey},
 };
 use crate::{
-    aws_host,
+    aws_host::AwsHost,
     http::Network,
     sign::{self, CanonicalRequest, Scope},
     xml,
 };
-
-/// The codes with which STS reports an outage, although the status is 400.
-const OUTAGE_CODES: [&str; 7] = [
-    "IDPCommunicationError",
-    // STS also reports this if it cannot load the keys of the provider, so the SDKs of AWS retry it.
-    "InvalidIdentityToken",
-    "PriorRequestNotComplete",
-    "RequestLimitExceeded",
-    "RequestTimeout",
-    "Throttling",
-    "ThrottlingException",
-];
 
 /// The codes with which STS refuses the caller, although the status is 400.
 const REFUSAL_CODES: [&str; 2] = ["AccessDenied", "IDPRejectedClaim"];
@@ -51,7 +40,7 @@ pub(super) struct TokenService<'a> {
     pub(super) region: &'a str,
     /// The URL that replaces the endpoint of the region.
     pub(super) endpoint: Option<String>,
-    pub(super) requires_fips: bool,
+    pub(super) variant: AwsHost,
 }
 
 #[derive(Deserialize)]
@@ -137,18 +126,21 @@ impl TokenService<'_> {
     }
 
     fn url(&self) -> Result<String, Failure> {
-        let region = self.region;
+        let (region, domain) = (self.region, service::domain(self.region, self.variant));
         match &self.endpoint {
             Some(url) => Ok(url.clone()),
             // The usual endpoints of GovCloud comply.
-            None if self.requires_fips && !region.starts_with("us-gov-") => {
+            None if self.variant.fips && !region.starts_with("us-gov-") => {
                 let message = format!(
                     "FIPS is required, but the role would be assumed without it; set AWS_ENDPOINT_URL_STS to the \
                      FIPS endpoint of STS in {region}, or use a credential_process"
                 );
                 Err(Failure::new(Cause::Invalid, message))
             }
-            None => Ok(format!("https://sts.{region}.{}/", aws_host::domain(region))),
+            None if self.variant.fips && self.variant.dual_stack => {
+                Ok(format!("https://sts-fips.{region}.{domain}/"))
+            }
+            None => Ok(format!("https://sts.{region}.{domain}/")),
         }
     }
 }
@@ -180,7 +172,7 @@ fn parse(response: &Response<Bytes>, root: &str, secret: Option<&str>) -> Result
     let FailureDetails { code, message } =
         details.or_else(|_| xml::parse(document, "Error")).unwrap_or_default();
     let cause = match Cause::of_status(status) {
-        _ if OUTAGE_CODES.contains(&code.as_str()) => Cause::Outage,
+        _ if STS_OUTAGE_CODES.contains(&code.as_str()) => Cause::Outage,
         Cause::Unclear if REFUSAL_CODES.contains(&code.as_str()) => Cause::Refusal,
         cause => cause,
     };
@@ -206,16 +198,20 @@ mod tests {
     }
 
     #[test]
-    fn url_depends_on_partition_and_fips() {
+    fn url_depends_on_partition_fips_and_dual_stack() {
         let network = Network::new(Duration::from_secs(1));
-        for (region, requires_fips, expected) in [
-            ("eu-west-1", false, Some("https://sts.eu-west-1.amazonaws.com/")),
-            ("cn-north-1", false, Some("https://sts.cn-north-1.amazonaws.com.cn/")),
-            ("eusc-de-east-1", false, Some("https://sts.eusc-de-east-1.amazonaws.eu/")),
-            ("us-gov-west-1", true, Some("https://sts.us-gov-west-1.amazonaws.com/")),
-            ("us-east-1", true, None),
+        for (region, fips, dual_stack, expected) in [
+            ("eu-west-1", false, false, Some("https://sts.eu-west-1.amazonaws.com/")),
+            ("eu-west-1", false, true, Some("https://sts.eu-west-1.api.aws/")),
+            ("cn-north-1", false, false, Some("https://sts.cn-north-1.amazonaws.com.cn/")),
+            ("cn-north-1", false, true, Some("https://sts.cn-north-1.api.amazonwebservices.com.cn/")),
+            ("eusc-de-east-1", false, false, Some("https://sts.eusc-de-east-1.amazonaws.eu/")),
+            ("us-gov-west-1", true, false, Some("https://sts.us-gov-west-1.amazonaws.com/")),
+            ("us-gov-west-1", true, true, Some("https://sts-fips.us-gov-west-1.api.aws/")),
+            ("us-east-1", true, false, None),
         ] {
-            let service = TokenService { network: &network, region, endpoint: None, requires_fips };
+            let variant = AwsHost { fips, dual_stack, ..AwsHost::default() };
+            let service = TokenService { network: &network, region, endpoint: None, variant };
             assert_eq!(service.url().ok().as_deref(), expected);
         }
     }
