@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use futures_util::{
     future::join_all,
-    stream::{self, BoxStream, StreamExt},
+    stream::{self, BoxStream, StreamExt, TryStreamExt},
 };
 
 use crate::{
     Attributes, Capability, Entry, ErrorKind, ListItem, ListOptions, Metadata, Result, StorageAdapter,
+    safety::FOLDER,
 };
 
 /// The number of `head` requests that run at the same time.
@@ -34,11 +35,27 @@ pub fn list_with_sizes(
 }
 
 /// Works like [`list_with_sizes`] for [one level](StorageAdapter::list_level).
+///
+/// Leaves out a folder `_leasehold/` that only has what an adapter stores for itself. That costs
+/// one list.
 pub fn list_level_with_sizes(
     adapter: &Arc<dyn StorageAdapter>,
     options: ListOptions,
 ) -> Option<BoxStream<'static, Result<ListItem>>> {
-    Some(with_sizes(adapter, adapter.list_level(options)?, |item| match item {
+    let store = adapter.clone();
+    let level = adapter.list_level(options)?.try_filter_map(move |item| {
+        let keys = match &item {
+            ListItem::Prefix(it) if it.as_str().ends_with(FOLDER) => {
+                Some(store.list(ListOptions::prefix(it.clone())))
+            }
+            _ => None,
+        };
+        async move {
+            let Some(mut keys) = keys else { return Ok(Some(item)) };
+            Ok((keys.next().await.is_some()).then_some(item))
+        }
+    });
+    Some(with_sizes(adapter, level.boxed(), |item| match item {
         ListItem::Entry(entry) => Some(entry),
         ListItem::Prefix(_) => None,
     }))

@@ -112,9 +112,19 @@ pub struct PutOptions {
     /// Internal, because such a conflict does not prove that nothing was written.
     #[doc(hidden)]
     pub is_probe: bool,
+    /// `true` if a job writes this key among many others. An adapter may then check all of them
+    /// with one list, which can be a minute old.
+    #[doc(hidden)]
+    pub is_of_job: bool,
 }
 
 impl PutOptions {
+    /// Returns the options with which a job copies a value.
+    #[doc(hidden)]
+    pub fn of_job(precondition: Precondition, attributes: Attributes) -> Self {
+        Self { precondition, attributes, is_of_job: true, ..Self::default() }
+    }
+
     /// Sets the attributes to store with the value.
     #[must_use]
     pub fn attributes(mut self, attributes: Attributes) -> Self {

@@ -295,6 +295,25 @@ impl Stack {
         }
     }
 
+    /// Returns each store on an S3 server other than AWS, and how that server differs from S3.
+    ///
+    /// The texts are for people. They come from the saved test, so nothing is written.
+    ///
+    /// # Errors
+    /// The errors of [`open`](crate::open), and those of one read for each such store.
+    #[cfg(feature = "s3-base")]
+    pub async fn server_findings(&self) -> Result<Vec<(String, Vec<String>)>> {
+        let mut found = Vec::new();
+        for stack in self.with_descendants() {
+            let Source::Url(url) = &stack.source else { continue };
+            if StoreUrl(url).scheme() == Some("s3") {
+                let bucket = crate::url::bucket::s3_builder(StoreUrl(url), &stack.variables)?.0.await?;
+                found.extend(bucket.server_findings().await?.map(|lines| (bucket.to_string(), lines)));
+            }
+        }
+        Ok(found)
+    }
+
     /// Returns `true` if values are encrypted on their way to a store.
     pub fn encrypts(&self) -> bool {
         self.has_own_encryption() || self.source.members().into_iter().any(Self::encrypts)

@@ -2,7 +2,7 @@
 
 mod atomic_guard;
 #[cfg(any(feature = "s3-base", feature = "r2-base", feature = "gcs-base", feature = "azure-base"))]
-mod bucket;
+pub(crate) mod bucket;
 mod checks;
 #[cfg(feature = "etcd")]
 mod etcd;
@@ -118,6 +118,7 @@ pub(crate) use role::RoleChecks;
 /// | | `anonymous=true` | Sends requests without credentials. |
 /// | | `conditional_delete=BOOL` | States whether the server supports conditional deletes. Default: `true` on AWS. |
 /// | | `conditional_multipart=BOOL` | States the same for conditional multipart uploads. Default: `true` on AWS. |
+/// | | `check_nested_keys=false` | Skips the check of new keys on a server that hides `a/b` behind `a`. |
 /// | | `server_side_encryption=NAME` | Encrypts new values with `AES256`, `aws:kms` or `aws:kms:dsse`. |
 /// | | `kms_key=KEY` | Encrypts new values with this KMS key. |
 /// | | `storage_class=CLASS` | Stores new values in this class. |

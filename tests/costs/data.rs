@@ -7,6 +7,7 @@ use leasehold::{
     Store,
     layers::{Batch, Cache, Compress, Limit, Mirror, Retry, Route, Timeout, Trace, mirror::MirrorStore},
     log::{Log, Message},
+    snapshots::SnapshotRepository,
 };
 use tokio::time::sleep;
 
@@ -121,4 +122,32 @@ pub(crate) async fn put_on_mirror() -> Cost {
     };
     put("first").await;
     meter.measure(put("second")).await
+}
+
+/// Measures `work` with a new client of a tested server that hides nested keys.
+async fn with_nested_check(work: impl AsyncFnOnce(Store)) -> Cost {
+    let bucket = ServedBucket::hiding_nested_keys().await;
+    let open = async || leasehold::open(&bucket.url("app")).await.unwrap();
+    open().await.put("first", "").await.unwrap();
+    assert!(open().await.put("first/below", "").await.is_err());
+    bucket.measure(work(open().await)).await
+}
+
+pub(crate) async fn new_keys() -> Cost {
+    with_nested_check(async |store| {
+        for number in 0..100 {
+            store.put(format!("users/{}/{number}", number / 10), VALUE).await.unwrap();
+        }
+    })
+    .await
+}
+
+pub(crate) async fn restore_of_new_keys() -> Cost {
+    let (source, repository) =
+        (leasehold::open("mem:").await.unwrap(), leasehold::open("mem:").await.unwrap());
+    let values = (0..500).map(|number| (format!("users/{}/{number}", number / 50), VALUE));
+    assert!(source.put_many(values).await.iter().all(Result::is_ok));
+    let repository = SnapshotRepository::new(repository).unwrap();
+    let snapshot = repository.create(&source).await.unwrap();
+    with_nested_check(async |store| drop(repository.restore(&snapshot, &store).await.unwrap())).await
 }

@@ -51,6 +51,11 @@ fn measure() -> Table {
         ("a reader of 64 MiB at 1 MiB/s, bucket", paused(data::slow_reader())),
         ("a list of 2,500 keys, S3", real_time(data::list())),
         ("a list of 200 folders of 300 keys, S3", real_time(data::folders())),
+        ("100 puts of new keys in 10 folders, S3 that hides nested keys", real_time(data::new_keys())),
+        (
+            "a restore of 500 keys in 10 folders, S3 that hides nested keys",
+            real_time(data::restore_of_new_keys()),
+        ),
         ("a put, mirror of two buckets", paused(data::put_on_mirror())),
         ("a lock, mirror of two buckets", paused(cluster::lock_on_mirror())),
         ("a lock, bucket", paused(cluster::lock_on_bucket())),

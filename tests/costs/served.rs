@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use leasehold::{Clock, Store, SystemClock};
+use futures_util::{StreamExt, TryStreamExt, stream::BoxStream};
+use leasehold::{Clock, Entry, ListOptions, Middleware, Result, StorageAdapter, Store, SystemClock};
 use leasehold_fault_proxy::{FaultProxy, SlowLink};
 use leasehold_s3_server::{S3Server, ServerHandle};
 use leasehold_testkit::TestClock;
@@ -23,12 +24,22 @@ pub(crate) struct ServedBucket {
 
 impl ServedBucket {
     pub(crate) async fn start() -> Self {
+        Self::start_with(|values| values).await
+    }
+
+    /// Starts a server that lists no key below another key, as MinIO does.
+    pub(crate) async fn hiding_nested_keys() -> Self {
+        Self::start_with(|values| values.layer(HidesNestedKeys.into_layer())).await
+    }
+
+    async fn start_with(change: impl FnOnce(Store) -> Store) -> Self {
         // A sync reads values again if they are only seconds old. So each write here has the same
         // time, an hour ago, and no figure depends on the time between two steps.
         let clock = TestClock::manual().starting_at(SystemClock.wall() - Duration::from_secs(3600));
         let environment = clock.with_sleep(|_| Box::pin(async {})).environment();
         let values = Meter::default().connect(&Server::new("values", Kind::Database, &environment));
-        let server = S3Server::new(values.clone().with_clock(SystemClock)).anonymous().bucket("bucket");
+        let server =
+            S3Server::new(change(values.clone()).with_clock(SystemClock)).anonymous().bucket("bucket");
         let server = server.bind("127.0.0.1:0").await.unwrap();
         let proxy = FaultProxy::start(server.address());
         let values = values.namespace("bucket").unwrap();
@@ -49,5 +60,18 @@ impl ServedBucket {
         // Ports and random numbers have more or fewer digits in each run, so this keeps two digits.
         let unit = 10_u64.pow(bytes.ilog10().saturating_sub(1));
         Cost { requests, in_flight: None, bytes: bytes.next_multiple_of(unit), commits: None }
+    }
+}
+
+struct HidesNestedKeys;
+
+impl Middleware for HidesNestedKeys {
+    fn list(&self, inner: &dyn StorageAdapter, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
+        let mut keys = std::collections::HashSet::new();
+        let is_listed = move |entry: &Entry| {
+            keys.insert(entry.key.to_string());
+            std::future::ready(!entry.key.match_indices('/').any(|(end, _)| keys.contains(&entry.key[..end])))
+        };
+        inner.list(options).try_filter(is_listed).boxed()
     }
 }

@@ -152,9 +152,9 @@ impl StoreProfile {
 
     /// Returns the profile of Google Cloud Storage.
     ///
-    /// Versions are generations, which never repeat. Lists do not contain generations, so a list
-    /// costs one more request for each key. The adapter does not write keys that start with
-    /// `.well-known/acme-challenge/`, or that contain U+FFFE or U+FFFF.
+    /// Versions are generations, which never repeat. `object_store` omits them from lists, so a
+    /// list costs one more request for each key, except with `Google::bucket`. The adapter does not
+    /// write keys that start with `.well-known/acme-challenge/`, or that contain U+FFFE or U+FFFF.
     ///
     /// If the store is built with `RetryConfig { max_retries: 0, .. }`, add
     /// [`without_internal_retries`](Self::without_internal_retries). `Google::bucket` does both.

@@ -38,6 +38,7 @@ impl EdgeClient {
             .endpoint(url)
             .bucket_endpoint()
             .fips(false)
+            .documented()
             .bearer_token(token)
             .timeout(EDGE_TIMEOUT)
             .connect_timeout(EDGE_TIMEOUT)

@@ -75,6 +75,8 @@ impl R2 {
             s3: S3::bucket(bucket_name.clone())
                 .region("auto")
                 .fips(false)
+                .documented()
+                .path_style(true)
                 .conditional_delete(false)
                 // See <https://developers.cloudflare.com/r2/api/s3/conditional-operations/>.
                 .conditional_multipart(true)

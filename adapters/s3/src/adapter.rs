@@ -4,12 +4,12 @@
 use futures_util::stream::{BoxStream, StreamExt};
 use leasehold_core::{
     BatchOptions, Body, Capabilities, Capability, DeleteOptions, Entry, Error, GetOptions, GetResult, Key,
-    Limits, ListItem, ListOptions, MAX_KEY_BYTES, Metadata, Operation, Outcome, Precondition, PutOptions,
-    Result, StorageAdapter, Version, async_trait,
+    Limits, ListItem, ListOptions, MAX_KEY_BYTES, Metadata, Operation, Outcome, PutOptions, Result,
+    StorageAdapter, Version, async_trait,
 };
 
 use crate::{
-    delete, increment, list, read,
+    increment, list, read,
     store::{MAX_ATTRIBUTES_BYTES, S3},
 };
 
@@ -38,11 +38,13 @@ impl StorageAdapter for S3 {
     }
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
-        read::head(&self.client, key).await.map_err(self.annotate("head", key))
+        let read = read::head(&self.client, key);
+        self.read_exactly(key, read, None, Option::is_none).await.map_err(self.annotate("head", key))
     }
 
     async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
-        self.get_value(key, options).await.map_err(self.annotate("get", key))
+        let (read, is_missing) = (self.get_value(key, options), |it: &_| matches!(it, GetResult::NotFound));
+        self.read_exactly(key, read, GetResult::NotFound, is_missing).await.map_err(self.annotate("get", key))
     }
 
     async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
@@ -50,13 +52,7 @@ impl StorageAdapter for S3 {
     }
 
     async fn delete(&self, key: &Key, options: DeleteOptions) -> Result<()> {
-        let precondition = options.precondition();
-        let result = if precondition != Precondition::None && !self.settings.conditional_delete {
-            Err(Error::unsupported(Capability::ConditionalDelete))
-        } else {
-            delete::delete(&self.client, key, &precondition).await
-        };
-        result.map_err(self.annotate("delete", key))
+        self.delete_value(key, &options.precondition()).await.map_err(self.annotate("delete", key))
     }
 
     fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
@@ -67,17 +63,13 @@ impl StorageAdapter for S3 {
     }
 
     fn list_level(&self, options: ListOptions) -> Option<BoxStream<'static, Result<ListItem>>> {
-        // A level that starts after `a.b` would lack `a/`.
-        if self.client.misplaces_folders.load(std::sync::atomic::Ordering::Relaxed) {
-            return None;
-        }
         let store = self.clone();
         let explain = move |error: Error| error.with_operation("list").with_store(&store);
         Some(list::level(self, options).map(move |item| item.map_err(&explain)).boxed())
     }
 
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
-        increment::increment(&self.client, key, delta).await.map_err(self.annotate("increment", key))
+        increment::increment(self, key, delta).await.map_err(self.annotate("increment", key))
     }
 
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {

@@ -43,6 +43,16 @@ impl AwsHost {
     }
 }
 
+/// Returns `true` if `host` belongs to S3 itself, and not to a machine or a load balancer on AWS.
+pub(crate) fn is_s3(host: &str, region: &str) -> bool {
+    host.strip_suffix(domain(region)).is_some_and(|start| {
+        start.ends_with('.')
+            && start
+                .split('.')
+                .any(|label| matches!(label, "s3" | "s3-fips" | "s3-accelerate" | "s3-accesspoint"))
+    })
+}
+
 /// Returns the domain of the partition that has `region`.
 pub(crate) fn domain(region: &str) -> &'static str {
     let partition = PARTITIONS.iter().find(|(start, _)| region.starts_with(start));
@@ -52,6 +62,20 @@ pub(crate) fn domain(region: &str) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_hosts_of_the_service_are_s3() {
+        for host in [
+            "s3.amazonaws.com",
+            "b.s3.eu-west-1.amazonaws.com",
+            "bucket.vpce-1.s3.eu-west-1.vpce.amazonaws.com",
+        ] {
+            assert!(is_s3(host, "eu-west-1"), "{host}");
+        }
+        for host in ["s3-12.eu-west-1.elb.amazonaws.com", "s3.notamazonaws.com", "s3.example.com"] {
+            assert!(!is_s3(host, "eu-west-1"), "{host}");
+        }
+    }
 
     /// The expected hosts are those of botocore.
     #[test]

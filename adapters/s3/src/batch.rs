@@ -15,7 +15,7 @@ use leasehold_core::{
 use crate::{bulk_delete, store::S3};
 
 /// The number of requests that run at the same time.
-const REQUESTS_IN_FLIGHT: usize = 32;
+pub(crate) const REQUESTS_IN_FLIGHT: usize = 32;
 
 impl S3 {
     /// Runs `operations` and returns their results in the same order.
@@ -30,7 +30,18 @@ impl S3 {
         if let Some(errors) = validate_batch(&self.capabilities(), &operations, options) {
             return errors;
         }
-        let in_bulk = select_bulk_deletes(&operations);
+        let mut in_bulk = select_bulk_deletes(&operations);
+        for index in 0..operations.len() {
+            let key = operations[index].key().clone();
+            match if in_bulk[index] { self.doubtful_spelling(&key).await } else { Ok(None) } {
+                Ok(spelling) => in_bulk[index] &= spelling.is_none(),
+                Err(error) => {
+                    return Vec::from_iter(
+                        operations.iter().map(|it| Err(self.annotate("batch", it.key())(error.clone()))),
+                    );
+                }
+            }
+        }
         let (mut bulk_deletes, mut others) = (Vec::new(), Vec::new());
         for (operation, in_bulk) in operations.into_iter().zip(&in_bulk) {
             match operation {

@@ -21,7 +21,7 @@ pub(crate) async fn check_exists(client: &S3Client) -> Result<()> {
     match client.send_idempotent(&S3Request::new(Method::HEAD, None), 0).await {
         Ok(_) => {}
         Err(SendError::Rejected(response)) if response.status == StatusCode::NOT_FOUND => {
-            return Err(client.to_error(SendError::Rejected(ErrorResponse::no_such_bucket())));
+            return Err(client.to_error(SendError::Rejected(ErrorResponse::not_found("NoSuchBucket"))));
         }
         // The caller may have access to the keys but not to the bucket, and some servers do not
         // implement this request.
@@ -37,6 +37,12 @@ pub(crate) async fn check_exists(client: &S3Client) -> Result<()> {
 ///
 /// Succeeds if another account owns a bucket of this name. The first use of the bucket fails then.
 pub(crate) async fn create(client: &S3Client) -> Result<()> {
+    // In us-east-1, creating an existing bucket resets its ACL.
+    match client.send_idempotent(&S3Request::new(Method::HEAD, None), 0).await {
+        Ok(_) => return Ok(()),
+        Err(error) if error.is_transient() => return Err(client.to_error(error)),
+        Err(_) => {}
+    }
     let mut request = S3Request::new(Method::PUT, None);
     if client.region != "us-east-1" {
         request.body = format!(

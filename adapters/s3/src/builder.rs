@@ -75,6 +75,9 @@ pub struct S3Builder {
     pub(crate) max_value_bytes: u64,
     pub(crate) conditional_delete: Option<bool>,
     pub(crate) conditional_multipart: Option<bool>,
+    pub(crate) test_prefix: String,
+    pub(crate) check_nested_keys: bool,
+    pub(crate) is_documented: bool,
     pub(crate) create: bool,
     pub(crate) variables: Variables,
     pub(crate) environment: Environment,
@@ -134,6 +137,9 @@ impl S3 {
             max_value_bytes: MAX_PARTS * (5 << 30),
             conditional_delete: None,
             conditional_multipart: None,
+            test_prefix: String::new(),
+            check_nested_keys: true,
+            is_documented: false,
             create: false,
             variables: Variables::default(),
             environment: Environment::default(),
@@ -165,8 +171,8 @@ impl S3Builder {
     /// Sets whether requests name the bucket in the path (`https://host/bucket/key`) instead of the
     /// host name (`https://bucket.host/key`).
     ///
-    /// The default is `true` with a custom [`endpoint`](Self::endpoint) and for buckets with a dot
-    /// in their name, and otherwise `false`.
+    /// The default is the `addressing_style` of the profile. Then it is `true` with a custom
+    /// [`endpoint`](Self::endpoint) and for buckets with a dot in their name, else `false`.
     pub fn path_style(mut self, path_style: bool) -> Self {
         let style = if path_style { AddressingStyle::Path } else { AddressingStyle::VirtualHosted };
         self.addressing_style = Some(style);
@@ -343,6 +349,32 @@ impl S3Builder {
     /// and can have at most 256 MiB.
     pub fn conditional_multipart(mut self, is_exact: bool) -> Self {
         self.conditional_multipart = Some(is_exact);
+        self
+    }
+
+    /// Sets the prefix below which the [test of the server](S3#other-servers) writes. The default
+    /// is the root of the bucket.
+    ///
+    /// Pass the [namespace](leasehold_core::Store::namespace) to which the program is limited.
+    pub fn test_prefix(mut self, prefix: impl Into<String>) -> Self {
+        self.test_prefix = prefix.into();
+        self
+    }
+
+    /// Sets whether a new key is refused if the server would hide it, or hide another key because
+    /// of it. The default is `true`.
+    ///
+    /// With `false`, a put on such a server needs one round trip less. The program must then never
+    /// write both `a` and `a/b`.
+    pub fn check_nested_keys(mut self, check: bool) -> Self {
+        self.check_nested_keys = check;
+        self
+    }
+
+    /// Declares that the endpoint follows the documents of AWS or R2, so that it is not tested.
+    #[doc(hidden)]
+    pub fn documented(mut self) -> Self {
+        self.is_documented = true;
         self
     }
 

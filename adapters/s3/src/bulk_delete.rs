@@ -5,15 +5,17 @@ use std::{
     fmt::Write as _,
 };
 
+use futures_util::stream::{self, StreamExt};
 use http::Method;
 use leasehold_core::{Error, ErrorKind, Key, MAX_KEY_BYTES, Precondition, Result, safety::is_job_key};
 use serde::Deserialize;
 
 use crate::{
+    batch::REQUESTS_IN_FLIGHT,
     checksum::content_md5,
     client::S3Client,
     delete::delete,
-    error_response::ErrorClass,
+    error_response::{ErrorClass, printable},
     request::{S3Request, SendError},
     xml,
 };
@@ -56,6 +58,8 @@ pub(crate) fn accepts(key: &Key) -> bool {
 }
 
 /// Deletes up to [`MAX_KEYS`] different keys. Returns one result for each key, in the same order.
+///
+/// If the server does not implement the request, each key gets its own.
 pub(crate) async fn delete_objects(client: &S3Client, keys: &[Key]) -> Vec<Result<()>> {
     let request = delete_request(keys);
     let (mut attempt, mut may_be_applied) = (0, false);
@@ -80,6 +84,12 @@ pub(crate) async fn delete_objects(client: &S3Client, keys: &[Key]) -> Vec<Resul
                 }
             }
             results
+        }
+        Err(SendError::Rejected(response))
+            if matches!(response.status.as_u16(), 405 | 501) && !may_be_applied =>
+        {
+            let deletes: Vec<_> = keys.iter().map(|key| delete(client, key, &Precondition::None)).collect();
+            return stream::iter(deletes).buffered(REQUESTS_IN_FLIGHT).collect().await;
         }
         Err(error) => {
             // A late copy could delete a newer value.
@@ -168,7 +178,7 @@ impl DeleteError {
             "InvalidArgument" | "KeyTooLongError" | "MalformedXML" => (ErrorKind::InvalidInput, false),
             _ => (ErrorKind::Unavailable, true),
         };
-        let source: String = format!("{} {}", self.code, self.message).chars().take(300).collect();
+        let source = printable(&format!("{} {}", self.code, self.message), 300);
         let error = Error::new(kind, "the server did not delete the key").with_source(source);
         Err(if is_indeterminate { error.indeterminate().retryable(true) } else { error })
     }

@@ -1,7 +1,7 @@
 //! The S3 client: signs and sends requests, and retries those that are idempotent.
 
 use std::{
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -13,12 +13,13 @@ use serde::de::DeserializeOwned;
 use crate::{
     credentials::Authentication,
     endpoint::Endpoint,
-    error_response::ErrorResponse,
+    error_response::{ErrorClass, ErrorResponse},
     headers,
     http::{HttpClient, Request, ResponseBody},
     request::{Content, S3Request, S3Response, SendError},
     response_ids,
     retry::RetryConfig,
+    server::Server,
     sign::{self, CanonicalRequest, SigningCredentials},
     xml,
 };
@@ -55,8 +56,8 @@ pub(crate) struct S3Client {
     pub(crate) environment: Environment,
     /// Set when the bucket is known to exist.
     pub(crate) bucket_exists: AtomicBool,
-    /// Set when the server has named itself SeaweedFS, which sorts the folder `a/` before `a.b`.
-    pub(crate) misplaces_folders: AtomicBool,
+    /// `None` for AWS and R2, whose rules are documented.
+    pub(crate) server: Option<Arc<Server>>,
 }
 
 impl S3Client {
@@ -159,9 +160,6 @@ impl S3Client {
             self.http_request(request, payload_hash, credentials).map_err(SendError::NotSent)?;
         let response = self.http.send(http_request, self.timeout + request.extra_time).await?;
         response_ids::note(response.headers());
-        if response.headers().get(header::SERVER).is_some_and(|it| it.as_bytes().starts_with(b"SeaweedFS")) {
-            self.misplaces_folders.store(true, Ordering::Relaxed);
-        }
         // Some servers also send 304 if the precondition of a write fails. That is an error.
         let is_not_modified = response.status() == StatusCode::NOT_MODIFIED
             && request.method == Method::GET
@@ -219,15 +217,23 @@ impl S3Client {
         max_buffered_bytes: u64,
     ) -> Result<S3Response, SendError> {
         let mut response = self.send(request).await?;
+        let mut stored_size = None;
+        if request.reads_value() && is_doubtful(request, &response) && self.server.is_some() {
+            stored_size = Box::pin(self.stored_size(request, &response)).await?;
+        }
         // Without a length, the server has changed the value, or a truncated one would look
         // complete.
-        if request.reads_value() && !has_length(request, &response) {
+        if request.reads_value() && !has_length(request, &response) && stored_size.is_none() {
             response = Box::pin(self.read_encoded(request, response)).await?;
         }
         let (head, body) = response.into_parts();
         let size = body.remaining();
         let content = if size.is_none_or(|size| size <= max_buffered_bytes) {
             let document = self.read_document(body).await?;
+            if head.status == StatusCode::OK && stored_size.is_some_and(|size| size != document.len() as u64)
+            {
+                return Err(SendError::NoResponse(headers::missing_length()));
+            }
             // A server can send status 200 before it fails.
             if !request.reads_value() && str::from_utf8(&document).is_ok_and(|it| xml::has_root(it, "Error"))
             {
@@ -238,6 +244,24 @@ impl S3Client {
             Content::Streaming(body)
         };
         Ok(S3Response { head, content })
+    }
+
+    /// Returns the size that a `HEAD` reports for the version in the response to a `GET`, unless
+    /// the server can have decompressed it.
+    async fn stored_size(
+        &self,
+        request: &S3Request<'_>,
+        response: &Response<ResponseBody>,
+    ) -> Result<Option<u64>, SendError> {
+        let head = match self.send(&S3Request::new(Method::HEAD, request.key)).await {
+            Err(error) if error.class() == Some(ErrorClass::NoSuchKey) => {
+                return Err(SendError::Rejected(ErrorResponse::not_found("NoSuchKey")));
+            }
+            head => head?,
+        };
+        let is_same = headers::version(head.headers()).ok() == headers::version(response.headers()).ok();
+        let is_plain = !head.headers().contains_key(header::CONTENT_ENCODING);
+        Ok(headers::content_length(head.headers()).filter(|_| is_same && is_plain))
     }
 
     /// Retries a read whose response had no length, so that the server does not decompress the
@@ -283,6 +307,15 @@ impl S3Client {
             SendError::NotSent(error.with_source(source))
         })
     }
+}
+
+/// Returns `true` if only a `HEAD` can show whether the response to a `GET` is a whole value.
+///
+/// SeaweedFS returns a folder as an empty value with an empty ETag.
+fn is_doubtful(request: &S3Request<'_>, response: &Response<ResponseBody>) -> bool {
+    let is_folder = response.body().remaining() == Some(0)
+        && headers::version(response.headers()).is_ok_and(|it| it.as_str().is_empty());
+    request.method == Method::GET && (is_folder || !has_length(request, response))
 }
 
 fn has_length(request: &S3Request<'_>, response: &Response<ResponseBody>) -> bool {

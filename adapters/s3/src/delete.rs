@@ -2,8 +2,8 @@
 
 use http::Method;
 use leasehold_core::{
-    Error, ErrorKind, Key, Precondition, ReadBack, Result, SendOutcome, Version, WriteError, WriteResolver,
-    safety::is_job_key,
+    Capability, Error, ErrorKind, Key, Precondition, ReadBack, Result, SendOutcome, Version, WriteError,
+    WriteResolver, safety::is_job_key,
 };
 
 use crate::{
@@ -11,8 +11,11 @@ use crate::{
     error_response::ErrorClass,
     headers,
     pending_write::insert_precondition,
+    read,
     request::{S3Request, SendError},
     resolve::{Attempt, ResolvableWrite, resolve},
+    server::Write,
+    store::S3,
 };
 
 /// A delete of one value. Every attempt sends the same request.
@@ -22,10 +25,27 @@ struct PendingDelete<'a> {
     precondition: &'a Precondition,
 }
 
+impl S3 {
+    pub(crate) async fn delete_value(&self, key: &Key, precondition: &Precondition) -> Result<()> {
+        if *precondition != Precondition::None && !self.settings.conditional_delete {
+            return Err(Error::unsupported(Capability::ConditionalDelete));
+        }
+        // This read fails if the key names another one. A test would not work in a full bucket.
+        if self.doubtful_spelling(key).await?.is_some() && *precondition == Precondition::None {
+            let read = Box::pin(read::head(&self.client, key));
+            if self.read_exactly(key, read, None, Option::is_none).await?.is_none() {
+                return Ok(());
+            }
+        }
+        let admission = self.admit(Write::delete(key, precondition)).await?;
+        delete(&self.client, key, precondition).await.inspect(|()| self.applied(admission))
+    }
+}
+
 /// Deletes a value. Succeeds if the key does not exist and there is no precondition.
 pub(crate) async fn delete(client: &S3Client, key: &Key, precondition: &Precondition) -> Result<()> {
     let mut request = S3Request::new(Method::DELETE, Some(key));
-    insert_precondition(&mut request.headers, precondition)?;
+    insert_precondition(client, &mut request.headers, precondition)?;
     let resolver = WriteResolver::new(precondition, client.retry.max_attempts).repeatable(is_job_key(key));
     match resolve(client, &PendingDelete { key, request, precondition }, resolver).await {
         Ok(_) => Ok(()),

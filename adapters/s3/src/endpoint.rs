@@ -106,6 +106,11 @@ impl Endpoint {
         })
     }
 
+    /// Returns a text that identifies the bucket at its server.
+    pub(crate) fn place(&self) -> String {
+        format!("{} {} {}", self.server, self.base_path, self.bucket)
+    }
+
     pub(crate) fn is_https(&self) -> bool {
         self.server.scheme() == Some(&Scheme::HTTPS)
     }

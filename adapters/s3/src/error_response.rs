@@ -14,6 +14,14 @@ use serde::Deserialize;
 /// Envoy sends it with status 503, also if the server had already received the request.
 const CONNECTION_RESET: &str = "disconnect/reset before headers";
 
+/// The codes with which Alibaba, Tencent, Huawei and Volcengine refuse a bucket in the path.
+const NO_PATH_STYLE: [&str; 4] = [
+    "SecondLevelDomainForbidden",
+    "PathStyleDomainForbidden",
+    "VirtualHostDomainRequired",
+    "InvalidPathAccess",
+];
+
 /// A response with an error, as S3 specifies it.
 #[derive(Debug, Clone)]
 pub(crate) struct ErrorResponse {
@@ -23,6 +31,8 @@ pub(crate) struct ErrorResponse {
     message: String,
     /// `true` if a proxy lost its connection to the server.
     is_connection_reset: bool,
+    /// `true` if the key is missing because its newest version is a delete marker.
+    pub(crate) is_delete_marker: bool,
     /// The region of the bucket.
     region: Option<String>,
     /// The time on the server's clock.
@@ -79,15 +89,14 @@ impl ErrorResponse {
             document.message = page_title(text).to_owned();
         }
         let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
-        // The texts of the server become part of our error messages.
-        let truncate = |text: &str, max_chars: usize| text.chars().take(max_chars).collect::<String>();
         let region = header("x-amz-bucket-region").or(document.region.as_deref());
         Self {
             status,
-            code: truncate(&document.code, 100),
-            message: truncate(&document.message, 300),
+            code: printable(&document.code, 100),
+            message: printable(&document.message, 300),
             is_connection_reset: text.contains(CONNECTION_RESET),
-            region: region.map(|region| truncate(region, 100)),
+            is_delete_marker: header("x-amz-delete-marker") == Some("true"),
+            region: region.map(|region| printable(region, 100)),
             date: header(header::DATE.as_str()).and_then(|date| httpdate::parse_http_date(date).ok()),
         }
     }
@@ -98,16 +107,9 @@ impl ErrorResponse {
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, headers, body)
     }
 
-    /// Creates the response that a missing bucket has, for a `HEAD` whose response has no body.
-    pub(crate) fn no_such_bucket() -> Self {
-        Self {
-            status: StatusCode::NOT_FOUND,
-            code: "NoSuchBucket".to_owned(),
-            message: String::new(),
-            is_connection_reset: false,
-            region: None,
-            date: None,
-        }
+    /// Creates a response with status 404, where the server has not sent this `code` itself.
+    pub(crate) fn not_found(code: &str) -> Self {
+        Self { code: code.to_owned(), ..Self::new(StatusCode::NOT_FOUND, &HeaderMap::new(), &[]) }
     }
 
     pub(crate) fn class(&self) -> ErrorClass {
@@ -118,7 +120,7 @@ impl ErrorResponse {
             ("ConditionalRequestConflict" | "OperationAborted", _) | (_, 409) => {
                 ErrorClass::ConditionalRequestConflict
             }
-            ("ExpiredToken" | "ExpiredTokenException" | "TokenRefreshRequired", _) => {
+            ("ExpiredToken" | "ExpiredTokenException" | "TokenRefreshRequired" | "ExpiredRequest", _) => {
                 ErrorClass::ExpiredCredentials
             }
             (
@@ -180,6 +182,10 @@ impl ErrorResponse {
             }
             ErrorClass::NoSuchUpload => {
                 (ErrorKind::Unexpected, "the multipart upload does not exist any more".to_owned())
+            }
+            // R2 also sends this if the time of the signature is wrong.
+            ErrorClass::ExpiredCredentials if self.code == "ExpiredRequest" && self.has_clock_skew(now) => {
+                (ErrorKind::PermissionDenied, self.explain_clock_skew(now))
             }
             ErrorClass::ExpiredCredentials => {
                 (ErrorKind::PermissionDenied, "the credentials have expired; get new ones".to_owned())
@@ -271,13 +277,13 @@ impl ErrorResponse {
                 "the proxy requires credentials; add them to HTTP_PROXY".to_owned(),
             ),
             // The response to a HEAD has no code.
-            ("", 400 | 403)
-                if self
-                    .date
-                    .is_some_and(|date| date > now + MAX_CLOCK_SKEW || date + MAX_CLOCK_SKEW < now) =>
-            {
+            ("", 400 | 403) if self.has_clock_skew(now) => {
                 (ErrorKind::PermissionDenied, self.explain_clock_skew(now))
             }
+            (code, _) if NO_PATH_STYLE.contains(&code) => (
+                ErrorKind::InvalidInput,
+                "the server needs virtual hosts; set path_style to false".to_owned(),
+            ),
             (_, 401 | 403) => {
                 let message = format!("access to bucket {bucket:?} is denied; check credentials and policy");
                 (ErrorKind::PermissionDenied, message)
@@ -287,6 +293,10 @@ impl ErrorResponse {
             }
             _ => (ErrorKind::Unexpected, "the server sent an unexpected response".to_owned()),
         }
+    }
+
+    fn has_clock_skew(&self, now: SystemTime) -> bool {
+        self.date.is_some_and(|date| date > now + MAX_CLOCK_SKEW || date + MAX_CLOCK_SKEW < now)
     }
 
     fn explain_clock_skew(&self, now: SystemTime) -> String {
@@ -300,6 +310,11 @@ impl ErrorResponse {
         let minutes = difference.as_secs() / 60;
         format!("the clock of this machine is {minutes} minutes {direction} the server's; correct it")
     }
+}
+
+/// Returns the start of a text of the server, without the characters that control a terminal.
+pub(crate) fn printable(text: &str, max_chars: usize) -> String {
+    text.chars().take(max_chars).map(|it| if it.is_control() { ' ' } else { it }).collect()
 }
 
 /// Returns the title of an HTML page, or the first line of any other text.

@@ -121,13 +121,16 @@ impl HttpClient {
             connection.limit_interim_responses(&mut request);
             match self.until_stalled(&body, timeout, || connection.sender.try_send_request(request)).await? {
                 Ok(response) => {
-                    connection.may_close = has_body && matches!(response.status().as_u16(), 404 | 409 | 412);
+                    connection.may_close =
+                        has_body && matches!(response.status().as_u16(), 400 | 404 | 409 | 412);
                     return Ok(self.attach_connection(response, connection));
                 }
                 Err(mut error) => match error.take_message() {
                     Some(unsent) if is_reused => request = unsent,
                     Some(_) => return Err(HttpError::NotSent(error.into_error().into())),
                     None => {
+                        // Otherwise each attempt of a read could fail on another such connection.
+                        self.pool.remove_doubtful();
                         let uses_tls = self.connector.uses_tls();
                         return Err(HttpError::NoResponse { source: error.into_error(), uses_tls });
                     }

@@ -14,6 +14,8 @@ use crate::{
     headers,
     pending_write::PendingWrite,
     request::{Content, S3Request},
+    server::Write,
+    store::S3,
     write_history::WriteHistory,
 };
 
@@ -46,14 +48,17 @@ struct NextCounter {
 /// returns to an earlier number would otherwise have its earlier version again. Each value also
 /// carries the ids of its last writes. They show whether an increment without a response was
 /// applied, even if other increments followed.
-pub(crate) async fn increment(client: &S3Client, key: &Key, delta: i64) -> Result<i64> {
+pub(crate) async fn increment(store: &S3, key: &Key, delta: i64) -> Result<i64> {
+    let client = &*store.client;
     let mut next = read(client, key, delta).await?;
     let mut server_errors = 0;
     for attempt in 0..MAX_ATTEMPTS {
         let NextCounter { sum, precondition, attributes, previous_writes } = &next;
+        // The key was just read, so `must_read_first` is met.
+        let admission = store.admit(Write::new(key, precondition)).await?;
         let text = encode_unique_counter(*sum, client.environment.random.next_u64());
         let write = PendingWrite::put(client, key, text.into(), precondition, attributes, previous_writes)?;
-        match write.execute(client).await {
+        match write.execute(client).await.inspect(|_| store.applied(admission)) {
             Ok(_) => return Ok(*sum),
             Err(WriteError::Conflict) => {
                 // The delay comes first. Otherwise the value would be outdated again after it.

@@ -43,6 +43,9 @@ mod pending_write;
 mod resolve;
 mod write_history;
 
+// What a server other than AWS and R2 gets wrong, and the checks that follow from it.
+mod server;
+
 // One request. `client` signs it with `sign` and sends it over `http`. `error_response` interprets
 // the errors of the server, and `retry` defines the delays between attempts.
 mod client;

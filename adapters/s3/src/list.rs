@@ -3,17 +3,22 @@
 //! R2 lists `dump.sql` after `dump.sql.gz`. So outside of AWS, a key may arrive at any place among
 //! the keys that continue it, or directly after them. Any other order is an error.
 
+mod page;
 mod pages;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
 
-use futures_util::stream::{self, BoxStream, StreamExt};
+use futures_util::{
+    future::try_join,
+    stream::{self, BoxStream, StreamExt},
+};
 use leasehold_core::{
     Attributes, Entry, Error, ErrorKind, Key, ListItem, ListOptions, MAX_KEY_BYTES, Metadata, Prefix, Result,
 };
 
+pub(crate) use self::page::{MAX_PAGE_KEYS, first_page};
 use self::pages::Pages;
 use crate::{read, store::S3};
 
@@ -47,6 +52,9 @@ pub(crate) fn list(store: &S3, options: ListOptions) -> BoxStream<'static, Resul
 /// Lists the keys and the common prefixes of one level.
 pub(crate) fn level(store: &S3, options: ListOptions) -> BoxStream<'static, Result<ListItem>> {
     let mut listing = Listing::new(store, options);
+    if store.client.server.as_ref().is_some_and(|server| server.in_memory().is_ordered() != Some(true)) {
+        listing.start_before_early_folders();
+    }
     listing.pages.is_level = true;
     let pages = listing.pages.clone();
     let item = move |entry: Entry| match pages.is_common_prefix(&entry.key) {
@@ -72,6 +80,25 @@ impl Listing {
             waiting: BTreeMap::new(),
             options,
         }
+    }
+
+    /// Starts a level before each folder that follows `start_after`, but can be listed before it.
+    ///
+    /// SeaweedFS lists `a/` before `a.b`. A page that ends before `start_after` skips ahead.
+    fn start_before_early_folders(&mut self) {
+        let (prefix, after) = (self.options.prefix.as_str(), self.complete_until.as_str());
+        let Some(rest) = after.strip_prefix(prefix) else { return };
+        let ends = rest.char_indices().take_while(|(_, it)| *it != '/').filter(|(_, it)| *it < '/');
+        let folders = ends
+            .map(|(end, _)| &after[..prefix.len() + end])
+            .filter(|it| !it.is_empty() && !it.ends_with('/'));
+        let mut starts: Vec<_> =
+            folders.chain([after]).map(|name| name_before(name).unwrap_or_default()).collect();
+        starts.sort_by(|a, b| b.cmp(a));
+        self.greatest = starts.pop().filter(|name| name.as_str() > prefix);
+        self.pages =
+            Pages::new(self.pages.client.clone(), self.options.prefix.clone(), self.greatest.clone());
+        self.pages.later_starts = starts;
     }
 
     fn stream(self) -> BoxStream<'static, Result<Entry>> {
@@ -100,8 +127,10 @@ impl Listing {
     }
 
     async fn receive_page(&mut self) -> Result<()> {
-        for (name, metadata) in self.pages.next().await? {
+        for (name, metadata) in self.next_page().await? {
             match &self.greatest {
+                // The order of a level is repaired, and a server can start one too early.
+                _ if self.pages.is_level && self.options.start_after.as_deref() >= Some(&name) => {}
                 Some(greatest) if self.has_late_keys && name < *greatest && greatest.starts_with(&name) => {}
                 // The start of the list, or of the page, can be inside of a common prefix.
                 Some(greatest) if self.pages.is_common_prefix(&name) && greatest.starts_with(&name) => {}
@@ -121,6 +150,32 @@ impl Listing {
             }
         }
         Ok(())
+    }
+
+    /// Returns the next page. On a server with another order, sorts a list that has only one.
+    async fn next_page(&mut self) -> Result<Vec<(String, Metadata)>> {
+        if self.pages.count > 0 || self.pages.is_level {
+            return self.pages.next().await;
+        }
+        let (client, has_start) = (self.pages.client.clone(), self.options.start_after.is_some());
+        let is_unordered = async |is_needed| match &client.server {
+            Some(server) if is_needed => Ok(server.saved(&client).await?.is_ordered() == Some(false)),
+            _ => Ok::<_, Error>(false),
+        };
+        let (mut names, needs_whole) = try_join(self.pages.next(), is_unordered(has_start)).await?;
+        // The keys that such a server has after a name are not those that follow it.
+        if needs_whole {
+            let mut whole = Pages::new(client.clone(), self.options.prefix.clone(), None);
+            let all = whole.next().await?;
+            if !whole.has_ended {
+                return Ok(names);
+            }
+            (self.pages, self.greatest, names) = (whole, None, all);
+        }
+        if is_unordered(self.pages.has_ended && !names.is_sorted_by_key(|it| &it.0)).await? {
+            names.sort_by(|a, b| a.0.cmp(&b.0));
+        }
+        Ok(names)
     }
 
     /// Returns the keys before `first` that the server can still list.
@@ -169,7 +224,7 @@ impl Listing {
 /// Returns a name shortly before `key` that continues no greater key, and is continued by none.
 ///
 /// A server that starts after `key` itself can skip the keys that continue it.
-fn name_before(key: &str) -> Option<String> {
+pub(crate) fn name_before(key: &str) -> Option<String> {
     // No character of a key is less than a space.
     let mut name = key.trim_end_matches(' ').to_owned();
     let last = name.pop()?;

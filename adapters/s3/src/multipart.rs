@@ -123,7 +123,8 @@ impl MultipartUpload {
         request.body = document.into();
         request.extra_time = COMPLETION_TIME;
         request.is_transfer = true;
-        insert_precondition(&mut request.headers, precondition).map_err(WriteError::NotApplied)?;
+        insert_precondition(&self.client, &mut request.headers, precondition)
+            .map_err(WriteError::NotApplied)?;
         let write = PendingWrite {
             key: &self.key,
             request,

@@ -11,13 +11,14 @@ use leasehold_core::{Error, Result, transfer::Link};
 
 use crate::{
     active_profile::ActiveProfile,
-    aws_host::AwsHost,
+    aws_host::{self, AwsHost},
     bucket,
     builder::{CredentialSource, S3Builder},
     client::S3Client,
     credentials::{Authentication, CachedCredentials, CredentialChain, CredentialProvider},
     endpoint::{AddressingStyle, Endpoint},
     http::{HttpClient, Network},
+    server::Server,
     store::{S3, Settings},
 };
 
@@ -68,13 +69,14 @@ impl S3Builder {
         if matches!(authentication, Authentication::BearerToken(_)) {
             http.check_confidential()?;
         }
+        let host = endpoint.server.host().unwrap_or_default();
+        let is_r2 = host.ends_with(".r2.cloudflarestorage.com");
+        let is_documented = is_aws || is_r2 || aws_host::is_s3(host, &region) || self.is_documented;
+        let server = Server::new(&endpoint, &self.test_prefix, self.check_nested_keys);
         let store = S3 {
             settings: Settings {
                 part_bytes: self.part_bytes,
-                needs_equal_parts: endpoint
-                    .server
-                    .host()
-                    .is_some_and(|host| host.ends_with(".r2.cloudflarestorage.com")),
+                needs_equal_parts: is_r2,
                 has_late_keys: !is_aws,
                 max_value_bytes: self.max_value_bytes,
                 conditional_delete: self.conditional_delete.unwrap_or(is_aws),
@@ -91,7 +93,7 @@ impl S3Builder {
                 timeout: self.timeout,
                 environment: self.environment,
                 bucket_exists: AtomicBool::new(false),
-                misplaces_folders: AtomicBool::new(false),
+                server: (!is_documented).then(|| Arc::new(server)),
             }),
         };
         if self.create {
@@ -143,7 +145,7 @@ impl S3Builder {
         }
         // A certificate for `*.s3.REGION.amazonaws.com` does not cover a bucket with a dot.
         let fits_host = !self.bucket.contains('.') && !custom_url.is_some_and(has_no_subdomains);
-        let of_profile = profile.addressing_style().filter(|_| fits_host && self.endpoint.is_none());
+        let of_profile = profile.addressing_style().filter(|_| fits_host);
         let default = if fits_host && custom_url.is_none() {
             AddressingStyle::VirtualHosted
         } else {
@@ -187,4 +189,22 @@ fn bearer_header(token: &str) -> Result<HeaderValue> {
     })?;
     header.set_sensitive(true);
     Ok(header)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn addressing_style_of_the_profile_applies_to_an_endpoint() {
+        let config = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&config, "[profile p]\ns3 =\n  addressing_style = virtual\n").unwrap();
+        let path = config.path().to_str().map(str::to_owned);
+        let builder = S3::bucket("photos").anonymous().profile("p").variable("AWS_CONFIG_FILE", path);
+        for (endpoint, host) in
+            [("http://s3.example", "photos.s3.example"), ("http://127.0.0.1", "127.0.0.1")]
+        {
+            assert_eq!(builder.clone().endpoint(endpoint).await.unwrap().client.endpoint.host, host);
+        }
+    }
 }

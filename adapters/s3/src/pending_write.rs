@@ -16,7 +16,7 @@ use serde::Deserialize;
 
 use crate::{
     client::S3Client,
-    error_response::{ErrorClass, ErrorResponse},
+    error_response::{ErrorClass, ErrorResponse, printable},
     headers::{self, header_value},
     request::{S3Request, SendError},
     resolve::{Attempt, ResolvableWrite, resolve},
@@ -30,7 +30,7 @@ const CHECKSUM: HeaderName = HeaderName::from_static("x-amz-checksum-crc64nvme")
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The `If-None-Match` value that matches every existing value.
-const ANY_ETAG: HeaderValue = HeaderValue::from_static("*");
+pub(crate) const ANY_ETAG: HeaderValue = HeaderValue::from_static("*");
 
 /// A write of one value. Every attempt sends the same request.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ impl<'a> PendingWrite<'a> {
         let mut request = S3Request::new(Method::PUT, Some(key));
         request.headers.clone_from(&client.new_value_headers);
         headers::insert_metadata(&mut request.headers, attributes, &id, previous_writes)?;
-        insert_precondition(&mut request.headers, precondition)?;
+        insert_precondition(client, &mut request.headers, precondition)?;
         let checksum = crc_fast::checksum(CrcAlgorithm::Crc64Nvme, &body).to_be_bytes();
         request.headers.insert(CHECKSUM, header_value(&BASE64_STANDARD.encode(checksum))?);
         request.is_transfer = body.len() > Link::MAX_SMALL_BYTES;
@@ -109,7 +109,10 @@ impl<'a> PendingWrite<'a> {
 
     fn completion_outcome(&self, client: &S3Client, headers: &HeaderMap, document: &Bytes) -> Attempt {
         match xml::parse::<CompleteMultipartUploadResult>(document, "CompleteMultipartUploadResult") {
-            Ok(result) => Attempt::Other(SendOutcome::Applied(headers::version_of_etag(&result.etag))),
+            Ok(result) => Attempt::Other(SendOutcome::Applied(headers::version_of_etag(&printable(
+                &result.etag,
+                1_024,
+            )))),
             Err(_) => {
                 let response = ErrorResponse::from_success_body(headers, document);
                 self.failure_outcome(client, SendError::Rejected(response))
@@ -207,18 +210,34 @@ impl ResolvableWrite for PendingWrite<'_> {
 ///
 /// # Errors
 /// [`Conflict`](ErrorKind::Conflict) if no value can have the expected version.
-pub(crate) fn insert_precondition(headers: &mut HeaderMap, precondition: &Precondition) -> Result<()> {
+pub(crate) fn insert_precondition(
+    client: &S3Client,
+    headers: &mut HeaderMap,
+    precondition: &Precondition,
+) -> Result<()> {
     match precondition {
         Precondition::None => {}
         Precondition::Absent => {
             headers.insert(header::IF_NONE_MATCH, ANY_ETAG);
         }
         Precondition::Matches(version) => {
-            let etag = headers::etag(version).ok_or_else(|| WriteError::Conflict.into_error(precondition))?;
+            let is_unquoted = client.server.as_ref().is_some_and(|it| it.in_memory().needs_unquoted_etag());
+            let etag = if_match(version, is_unquoted)
+                .ok_or_else(|| WriteError::Conflict.into_error(precondition))?;
             headers.insert(header::IF_MATCH, etag);
         }
     }
     Ok(())
+}
+
+/// Returns the value of `If-Match` for a write, or `None` if no value can have this version.
+pub(crate) fn if_match(version: &Version, is_unquoted: bool) -> Option<HeaderValue> {
+    match headers::etag(version)? {
+        // Without quotes, these would match each value.
+        _ if is_unquoted && matches!(version.as_str(), "" | "*") => None,
+        _ if is_unquoted => header_value(version.as_str()).ok(),
+        quoted => Some(quoted),
+    }
 }
 
 #[derive(Deserialize)]

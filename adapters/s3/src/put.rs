@@ -1,12 +1,13 @@
 //! Writes a value, in one request or as a multipart upload.
 
 use leasehold_core::{
-    Body, Bytes, Error, Key, PartReader, Precondition, PutOptions, Result, StorageAdapter, Version,
-    transfer::PartSizes,
+    Body, Bytes, Error, ErrorKind, Key, PartReader, Precondition, PutOptions, Result, StorageAdapter,
+    Version, WriteError, transfer::PartSizes,
 };
 
 use crate::{
-    multipart::MultipartUpload, pending_write::PendingWrite, store::S3, write_history::WriteHistory,
+    multipart::MultipartUpload, pending_write::PendingWrite, read, server::Write, store::S3,
+    write_history::WriteHistory,
 };
 
 /// The largest value with a precondition on a server without exact conditional multipart uploads.
@@ -22,6 +23,22 @@ impl S3 {
             )));
         }
         self.capabilities().check_put(options)?;
+        let (is_empty, is_of_job) = (body.size() == Some(0), options.is_of_job);
+        let mut admission =
+            self.admit(Write { is_empty, is_of_job, ..Write::new(key, &options.precondition) }).await?;
+        if admission.must_read_first {
+            match read::head(&self.client, key).await.map(|it| it.map(|it| Precondition::Matches(it.version)))
+            {
+                Ok(found) if found.as_ref() == Some(&options.precondition) => {}
+                Ok(_) => return Err(WriteError::Conflict.into_error(&options.precondition)),
+                Err(error) if error.kind() == ErrorKind::PermissionDenied => admission.is_unchecked = true,
+                Err(error) => return Err(error),
+            }
+        }
+        self.upload(key, body, options).await.inspect(|_| self.applied(admission))
+    }
+
+    async fn upload(&self, key: &Key, body: Body, options: &PutOptions) -> Result<Version> {
         let needs_single_request =
             options.precondition != Precondition::None && !self.settings.conditional_multipart;
         let sizes = match body.size() {
@@ -39,7 +56,7 @@ impl S3 {
             Ok(bytes) => Body::from_bytes(bytes),
             Err(body) => body,
         };
-        let mut parts = PartReader::new(body, max_value_bytes)?;
+        let mut parts = PartReader::new(body, self.settings.max_value_bytes)?;
         let first = parts.next_contiguous(part_bytes as usize).await?;
         if first.is_last {
             return self.put_in_one_request(key, first.into_bytes(), options).await;

@@ -40,6 +40,16 @@ pub(crate) async fn head(client: &S3Client, key: &Key) -> Result<Option<Metadata
         Err(error) if error.class() == Some(ErrorClass::NoSuchKey) => {
             bucket::check_exists(client).await.map(|()| None)
         }
+        // The response to a `HEAD` cannot name the reason, such as expired credentials.
+        Err(SendError::Rejected(response)) if response.status == StatusCode::BAD_REQUEST => {
+            let request = get_request(key, Some(HeaderValue::from_static("bytes=0-0")), None, None);
+            Err(client.to_error(match Box::pin(client.send(&request)).await {
+                Err(SendError::Rejected(named)) if named.status == response.status => {
+                    SendError::Rejected(named)
+                }
+                _ => SendError::Rejected(response),
+            }))
+        }
         Err(error) => Err(client.to_error(error)),
     }
 }

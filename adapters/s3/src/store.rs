@@ -46,6 +46,21 @@ pub(crate) const MAX_ATTRIBUTES_BYTES: usize = 1_536;
 /// - **Lists.** Names in the bucket that are not a valid [`Key`] are not listed. Outside of AWS,
 ///   the store also repairs the order of a server that lists a key after the keys that continue it.
 ///
+/// # Other servers
+///
+/// Outside of AWS and R2, the first write tests the server with about 20 small requests. It saves
+/// the findings below `_leasehold/server/`, which lists leave out, and later clients read them
+/// once. The store then adapts to the server, or refuses a write before it sends the value:
+///
+/// - If the server ignores conditions, such writes fail with
+///   [`Unsupported`](leasehold_core::ErrorKind::Unsupported).
+/// - If it changes keys such as `a//b`, their writes fail with
+///   [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput).
+/// - If it cannot list both `a` and `a/b`, so does the write of the second one. A put without
+///   `if_match` then first sends a list, and a `HEAD` for each folder that it has not seen in the
+///   last minute.
+/// - If it accepts `if_match` for a missing key, such a put first sends a `HEAD`.
+///
 /// # Cost
 ///
 /// These are the requests for a call if no request fails:
@@ -98,6 +113,18 @@ impl S3 {
             Ok(_) => Ok(()),
             Err(error) => Err(self.annotate("request", key)(self.client.to_error(error))),
         }
+    }
+
+    /// Returns how the server differs from S3, according to its saved [test](Self#other-servers).
+    ///
+    /// Each text is for people, and describes one difference. Returns `None` on AWS and R2.
+    ///
+    /// # Errors
+    /// The error of the read, unless it is denied.
+    pub async fn server_findings(&self) -> Result<Option<Vec<String>>> {
+        let Some(server) = &self.client.server else { return Ok(None) };
+        let findings = server.saved(&self.client).await.map_err(|error| error.with_store(self))?;
+        Ok(Some(findings.lines()))
     }
 
     /// Returns a function that adds the operation, the key and this store to an error.

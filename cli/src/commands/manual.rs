@@ -64,6 +64,7 @@ s3://BUCKET/PREFIX: a bucket on Amazon S3 or a compatible server
   conditional_delete=BOOL    whether the server supports conditional deletes
                              [default: true on AWS]
   conditional_multipart=BOOL the same for conditional multipart uploads
+  check_nested_keys=false    skip the check of new keys where a hides a/b
   server_side_encryption=ALG AES256, aws:kms or aws:kms:dsse for new values
   kms_key=KEY                the id, alias or ARN of the KMS key
   storage_class=CLASS        the class of new values, such as STANDARD_IA

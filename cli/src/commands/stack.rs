@@ -10,7 +10,8 @@ use crate::{exit::CliError, output};
 #[command(after_help = "\
 The first lines are the layers from the top down, each with the guarantees that it removes. The \
 last one is the store. If it combines several stores, they follow with their keys and layers. Then \
-follows each guarantee, and whether it holds for a program that uses the stack.")]
+follows each guarantee, and whether it holds for a program that uses the stack. For an S3 \
+server other than AWS, the last lines say what its test has found.")]
 pub(crate) struct StackArgs {
     /// Print one line of JSON, which also contains the size limits
     #[arg(long)]
@@ -18,13 +19,20 @@ pub(crate) struct StackArgs {
 }
 
 pub(crate) async fn run(arguments: StackArgs, url: String) -> Result<u8, CliError> {
-    let OpenStack { store, levels, .. } = Stack::from_url(&url)?.open_existing().await?;
+    let stack = Stack::from_url(&url)?;
+    let OpenStack { store, levels, .. } = stack.open_existing().await?;
+    // The rest needs no server, so it is also printed during an outage.
+    let servers = stack.server_findings().await.unwrap_or_else(|error| {
+        output::print_warning(&format!("the test of the server cannot be read: {error}"));
+        Vec::new()
+    });
     let capabilities = store.capabilities();
     if arguments.json {
         let limits = capabilities.limits();
         output::print_json(&json!({
             "levels": levels_json(&levels),
             "guarantees": capabilities.iter().map(Capability::name).collect::<Vec<_>>(),
+            "servers": Value::from_iter(servers.iter().map(|(store, found)| json!({"store": store, "findings": found}))),
             "limits": {
                 "max_value_bytes": limits.max_value_bytes,
                 "max_key_bytes": limits.max_key_bytes,
@@ -50,6 +58,11 @@ pub(crate) async fn run(arguments: StackArgs, url: String) -> Result<u8, CliErro
             false => ("no", format!("  {}", reason(&levels, capability))),
         };
         output::print_line(&format!("{:20} {answer}{reason}", label(capability)))?;
+    }
+    for (store, findings) in servers {
+        let found =
+            if findings.is_empty() { "has passed its test".to_owned() } else { findings.join("\n  ") };
+        output::print_line(&format!("\nthe server of {store}:\n  {found}"))?;
     }
     Ok(0)
 }

@@ -49,7 +49,10 @@ fn store_that_cannot_be_used_gives_one_error() {
 fn case_without_evidence_is_not_decided() {
     let bucket = Bucket::start();
     let denied = ErrorResponse::new(403, "AccessDenied", "no");
-    bucket.proxy.always(RequestMatcher::method("PUT").header("if-none-match"), Fault::Reject(denied));
+    bucket.proxy.always(
+        RequestMatcher::method("PUT").path_contains("/_conformance/").header("if-none-match"),
+        Fault::Reject(denied),
+    );
     let arguments = ["--filter", "put_if_absent_existing_key_conflicts", "--json"];
     let report = run(&mut bucket.conformance("secret", &arguments)).expect(4).json();
     assert_eq!(
@@ -67,7 +70,10 @@ fn case_without_evidence_is_not_decided() {
 fn broken_promise_is_reported_and_can_be_skipped() {
     let bucket = Bucket::start();
     let refusal = Fault::Reject(ErrorResponse::new(501, "NotImplemented", "no"));
-    bucket.proxy.always(RequestMatcher::method("PUT").header("if-none-match"), refusal);
+    bucket.proxy.always(
+        RequestMatcher::method("PUT").path_contains("/_conformance/").header("if-none-match"),
+        refusal,
+    );
     let case = "concurrent_put_if_absent_has_one_winner";
     let arguments = ["--filter", case, "--seed", "7", "--clients", "3"];
     let text = run(&mut bucket.conformance("secret", &arguments)).expect(1).stdout;
@@ -143,7 +149,10 @@ fn page_shows_verdicts_and_keeps_text_of_the_server_as_text() {
     let bucket = Bucket::start();
     let markup =
         ErrorResponse::new(400, "Bad", "&lt;img src=x&gt;&lt;script&gt;document.title=1&lt;/script&gt;");
-    bucket.proxy.always(RequestMatcher::method("PUT").header("if-none-match"), Fault::Reject(markup));
+    bucket.proxy.always(
+        RequestMatcher::method("PUT").path_contains("/_conformance/").header("if-none-match"),
+        Fault::Reject(markup),
+    );
     let page = bucket.store.path().with_extension("html");
     let file = page.to_str().expect("a path in UTF-8");
     let arguments = ["--filter", "concurrent_put_if_absent_has_one_winner", "--clients", "3", "--html", file];

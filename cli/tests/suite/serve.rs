@@ -262,8 +262,10 @@ fn log_has_a_line_for_each_request_without_secrets() {
     server.run_client(&store, ("unknown", SECRET), &["get", "a b"]).expect_error(4, "");
     server.running.signal("TERM");
     let log = server.running.wait().expect(0).stderr;
-    let line =
-        |words: &[&str]| log.lines().filter(|line| words.iter().all(|word| line.contains(word))).count();
+    // The test of the server also lists and deletes.
+    let lines =
+        || log.lines().filter(|line| line.contains(" /photos/") && !line.contains("_leasehold/server/"));
+    let line = |words: &[&str]| lines().filter(|line| words.iter().all(|word| line.contains(word))).count();
     assert_eq!(
         line(&["PUT /photos/a%20b", "status=200", "operation=PutObject", "access_key=access", "request_id="]),
         1,

@@ -140,12 +140,19 @@ impl LayerRecord {
 
     async fn replace(store: &Store, new: impl Fn(Self) -> Option<Self> + Sync) -> Result<Self> {
         // The error for a newer format must not pass as one of a record that is out of reach.
-        let mut unknown = None;
+        let (mut unknown, mut last) = (None, None);
         let stored = store.try_update(Self::KEY, |stored| -> Result<Change> {
             let stored = Self::parse(stored.as_deref()).inspect_err(|error| unknown = Some(error.clone()))?;
-            new(stored).map_or(Ok(Change::Keep), |new| versioned::encode(FORMAT, &new).map(Change::Put))
+            last = new(stored).map(|new| versioned::encode(FORMAT, &new)).transpose()?;
+            Ok(last.clone().map_or(Change::Keep, Change::Put))
         });
-        let stored = stored.await;
+        let stored = match (stored.await, last) {
+            // If the server ignores conditions, a record that can lose a race is better than none.
+            (Err(error), Some(new)) if matches!(error.kind(), ErrorKind::Unsupported(_)) => {
+                store.put(Self::KEY, new.clone()).await.map(|_| Some(new))
+            }
+            (stored, _) => stored,
+        };
         unknown.map_or_else(|| Self::parse(if_in_reach(stored)?.as_deref()), Err)
     }
 

@@ -9,6 +9,8 @@ use crate::Error;
 pub enum Refusal {
     /// A combined store keeps the key for its own records.
     ReservedKey,
+    /// The server would not keep this key. A job can continue with the others.
+    UnfitKey,
     /// The store is a clone of another one, and has not been adopted.
     Clone,
     /// The store has gone back in time.

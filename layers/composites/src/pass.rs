@@ -1,20 +1,33 @@
 //! The loop of all scans over keys, and the counters that callers read meanwhile.
 
-use std::sync::Arc;
+use std::{future::ready, sync::Arc};
 
-use futures_util::stream::{Stream, TryStreamExt};
-use leasehold_core::Result;
+use futures_util::{Stream, TryFutureExt, TryStreamExt};
+use leasehold_core::{Result, safety::Refusal};
 use parking_lot::Mutex;
 
 /// The number of keys that are copied, compared or deleted at the same time.
 pub(crate) const MAX_CONCURRENT_KEYS: usize = 32;
 
 /// Calls `visit` for several keys at a time, until the first error of the list or of a call.
-pub(crate) fn visit_all<T, F: Future<Output = Result<()>>>(
+///
+/// A key that the server refuses fails the scan only at its end.
+pub(crate) async fn visit_all<T, F: Future<Output = Result<()>>>(
     keys: impl Stream<Item = Result<T>>,
-    visit: impl FnMut(T) -> F,
-) -> impl Future<Output = Result<()>> {
-    keys.try_for_each_concurrent(MAX_CONCURRENT_KEYS, visit)
+    mut visit: impl FnMut(T) -> F,
+) -> Result<()> {
+    let refused = Mutex::new(Ok(()));
+    let defer = |error| match Refusal::of(&error) {
+        Some(Refusal::UnfitKey) => {
+            if let Err(earlier) = std::mem::replace(&mut *refused.lock(), Err(error)) {
+                tracing::warn!("{earlier}");
+            }
+            ready(Ok(()))
+        }
+        _ => ready(Err(error)),
+    };
+    keys.try_for_each_concurrent(MAX_CONCURRENT_KEYS, |key| visit(key).or_else(defer)).await?;
+    refused.into_inner()
 }
 
 /// The counters of the last scan that was started. Clones share them.

@@ -9,7 +9,7 @@ pub(crate) async fn put_copy(
     value: Object,
     condition: Precondition,
 ) -> Result<bool> {
-    let options = PutOptions::from(condition).attributes(value.metadata.attributes);
+    let options = PutOptions::of_job(condition, value.metadata.attributes);
     match store.put(key, value.body, options).await {
         Err(error) if error.is_lost_race() => Ok(false),
         result => result.map(|_| true),

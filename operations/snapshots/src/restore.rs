@@ -11,7 +11,7 @@ use leasehold_coordination::IdSkip;
 use leasehold_core::{
     BatchOptions, Body, BoxFuture, Bytes, Capability, Error, ErrorKind, Key, Operation, Precondition,
     PutOptions, Result, Store, pair_lists,
-    safety::{InternalFolder, LayerRecord, UNFINISHED_RESTORE},
+    safety::{InternalFolder, LayerRecord, Refusal, UNFINISHED_RESTORE},
 };
 use leasehold_log::backup::{LogKey, is_empty_archive};
 use parking_lot::Mutex;
@@ -431,6 +431,10 @@ impl Restore {
             Err(error) if error.is_conflict() && !self.overwrite.is_allowed(exists) => {
                 self.compare(value, stats).await.map(drop)
             }
+            Err(error) if Refusal::of(&error) == Some(Refusal::UnfitKey) => {
+                self.unfit.lock().add(&value, error);
+                Ok(())
+            }
             Err(error) => Err(error),
         }
     }
@@ -462,10 +466,11 @@ impl Restore {
     }
 
     fn put_options(&self, value: &SavedValue, condition: Precondition) -> PutOptions {
-        match self.destination.capabilities().supports(Capability::Attributes) {
-            true => PutOptions::from(condition).attributes(value.attributes.clone()),
-            false => condition.into(),
-        }
+        let has_attributes = self.destination.capabilities().supports(Capability::Attributes);
+        PutOptions::of_job(
+            condition,
+            if has_attributes { value.attributes.clone() } else { Default::default() },
+        )
     }
 }
 

@@ -52,6 +52,7 @@ const S3_PARAMETERS: &[&str] = &[
     "anonymous",
     "conditional_delete",
     "conditional_multipart",
+    "check_nested_keys",
     "fips",
     "dual_stack",
     "server_side_encryption",
@@ -70,13 +71,23 @@ pub(super) async fn s3(
     if_missing: super::IfMissing,
     variables: &super::Variables,
 ) -> Result<Store> {
+    let (builder, prefix) = s3_builder(url, variables)?;
+    with_prefix(builder.create(if_missing == super::IfMissing::Create).await?, prefix)
+}
+
+/// Returns the builder of a bucket on S3, and the prefix of the store.
+#[cfg(feature = "s3-base")]
+pub(crate) fn s3_builder<'a>(
+    url: StoreUrl<'a>,
+    variables: &super::Variables,
+) -> Result<(leasehold_s3::S3Builder, &'a str)> {
     let path = bucket_path(url, S3_CREDENTIALS)?;
     let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
     if bucket.is_empty() {
         return Err(Error::invalid_input("the URL needs the name of a bucket: \"s3://photos\""));
     }
     let mut parameters = Parameters::parse("a bucket on S3", S3_PARAMETERS, url)?;
-    let mut builder = leasehold_s3::S3::bucket(bucket);
+    let mut builder = leasehold_s3::S3::bucket(bucket).test_prefix(prefix);
     for (name, value) in &variables.0 {
         builder = builder.variable(name, value.clone());
     }
@@ -100,6 +111,9 @@ pub(super) async fn s3(
     }
     if let Some(exact) = parameters.flag("conditional_multipart")? {
         builder = builder.conditional_multipart(exact);
+    }
+    if let Some(check) = parameters.flag("check_nested_keys")? {
+        builder = builder.check_nested_keys(check);
     }
     if let Some(fips) = parameters.flag("fips")? {
         builder = builder.fips(fips);
@@ -131,7 +145,7 @@ pub(super) async fn s3(
     if let Some(delay) = duration(&mut parameters, "throttling_backoff")? {
         builder = builder.throttling_backoff(delay);
     }
-    with_prefix(builder.create(if_missing == super::IfMissing::Create).await?, prefix)
+    Ok((builder, prefix))
 }
 
 #[cfg(feature = "r2-base")]

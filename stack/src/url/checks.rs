@@ -1,32 +1,7 @@
 //! The steps that the checks of roles and of layers have in common.
 
-use std::sync::Mutex;
-
-use futures_util::{
-    future::{FutureExt, Shared, WeakShared},
-    stream::{self, StreamExt, TryStreamExt},
-};
-use leasehold_core::{Body, BoxFuture, Error, GetResult, Key, Result, safety::Frame};
-
-type Step = BoxFuture<'static, Result<()>>;
-
-/// Lets concurrent calls share one step. Each of them drives it, so none waits for an idle one.
-#[derive(Debug, Default)]
-pub(super) struct SharedStep(Mutex<Option<WeakShared<Step>>>);
-
-impl SharedStep {
-    /// Returns the step that another call waits for, or else `step`.
-    pub(super) fn join_or_run(
-        &self,
-        step: impl Future<Output = Result<()>> + Send + 'static,
-    ) -> Shared<Step> {
-        let mut running = self.0.lock().expect("no thread panics with the lock");
-        let joined = running.as_ref().and_then(WeakShared::upgrade).filter(|it| it.peek().is_none());
-        let step = joined.unwrap_or_else(|| step.boxed().shared());
-        *running = step.downgrade();
-        step
-    }
-}
+use futures_util::stream::{self, StreamExt, TryStreamExt};
+use leasehold_core::{Body, Error, GetResult, Key, Result, safety::Frame};
 
 /// Runs `check` before the caller receives a value whose first bytes are `suspicious`.
 ///

@@ -12,10 +12,11 @@ use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Error, ErrorKind, Key, Result, Store,
     safety::{Frame, InternalFolder, KeyId, LayerRecord, RecordedFrames, SNAPSHOT_HISTORY, is_mark_content},
+    transfer::SharedStep,
 };
 use leasehold_formats::mirror::MULTI_PRIMARY_MAGIC;
 
-use super::{atomic_guard::namespace_phrase, checks::SharedStep, role::CHECK_FOLDER};
+use super::{atomic_guard::namespace_phrase, role::CHECK_FOLDER};
 use adapter::FrameAdapter;
 
 const ENCRYPT: &str = "encrypt";

@@ -34,7 +34,7 @@ pub(super) struct Connection {
     pub(super) sender: SendRequest<RequestBody>,
     /// The runtime that polls the socket.
     pub(super) runtime: Id,
-    /// Whether the last write had a failed precondition. MinIO can then close the connection.
+    /// Whether the server has refused the last write. MinIO can then close the connection.
     pub(super) may_close: bool,
     driver: AbortHandle,
 }

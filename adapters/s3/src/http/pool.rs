@@ -43,6 +43,11 @@ impl Pool {
         Some(idle.remove(index))
     }
 
+    /// Closes the connections that the server may be closing.
+    pub(super) fn remove_doubtful(&self) {
+        self.idle.lock().retain(|(connection, _)| !connection.may_close);
+    }
+
     /// Adds a connection to the pool, and closes those that have been idle for too long.
     pub(super) fn put(&self, connection: Connection) {
         let mut idle = self.idle.lock();

@@ -2,40 +2,13 @@
 
 use std::sync::Arc;
 
-use http::Method;
-use leasehold_core::{Error, ErrorKind, Metadata, Prefix, Result};
-use percent_encoding::percent_decode_str;
-use serde::Deserialize;
+use futures_util::stream::{self, StreamExt, TryStreamExt};
+use leasehold_core::{Attributes, Error, ErrorKind, Key, Metadata, Prefix, Result};
 
-use crate::{client::S3Client, headers, request::S3Request};
+use super::{LOOKUPS_IN_FLIGHT, page};
+use crate::{client::S3Client, headers, read, server};
 
-/// One page of a list.
-#[derive(Deserialize, Default)]
-#[serde(default, rename_all = "PascalCase")]
-struct ListBucketResult {
-    is_truncated: bool,
-    next_continuation_token: Option<String>,
-    encoding_type: Option<String>,
-    contents: Vec<ListedObject>,
-    common_prefixes: Vec<CommonPrefix>,
-}
-
-#[derive(Deserialize)]
-struct CommonPrefix {
-    #[serde(rename = "Prefix")]
-    name: String,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct ListedObject {
-    key: String,
-    #[serde(rename = "ETag")]
-    etag: String,
-    size: u64,
-    #[serde(default)]
-    last_modified: String,
-}
+type Named = (String, Metadata);
 
 /// The pages of a list that were not requested yet. A clone reads the same pages again.
 #[derive(Clone)]
@@ -44,6 +17,14 @@ pub(super) struct Pages {
     prefix: Prefix,
     /// The query parameter that selects the next page, if it needs one.
     position: Option<(&'static str, String)>,
+    /// The places to which the list skips if a page ends before them, the nearest one last.
+    pub(super) later_starts: Vec<String>,
+    /// The folders of a level before which the server can still list names.
+    early_folders: Vec<Named>,
+    /// The number of pages so far.
+    pub(super) count: u64,
+    /// The token after the last page whose number was a power of two. Each cycle returns to it.
+    earlier_token: Option<String>,
     pub(super) has_ended: bool,
     /// Whether the list has the delimiter `/`. Its common prefixes then appear as empty objects.
     pub(super) is_level: bool,
@@ -51,8 +32,17 @@ pub(super) struct Pages {
 
 impl Pages {
     pub(super) fn new(client: Arc<S3Client>, prefix: Prefix, start_after: Option<String>) -> Self {
-        let position = start_after.map(|name| ("start-after", name));
-        Self { client, prefix, position, has_ended: false, is_level: false }
+        Self {
+            client,
+            prefix,
+            position: start_after.map(|name| ("start-after", name)),
+            later_starts: Vec::new(),
+            early_folders: Vec::new(),
+            count: 0,
+            earlier_token: None,
+            has_ended: false,
+            is_level: false,
+        }
     }
 
     pub(super) fn is_common_prefix(&self, name: &str) -> bool {
@@ -60,32 +50,16 @@ impl Pages {
     }
 
     /// Returns the names of the next page, also those that are not valid keys.
-    pub(super) async fn next(&mut self) -> Result<Vec<(String, Metadata)>> {
-        let unexpected = |message| Err(Error::new(ErrorKind::Unexpected, message));
-        let mut request = S3Request::new(Method::GET, None);
-        request.query = vec![("encoding-type", "url"), ("list-type", "2"), ("max-keys", "1000")];
-        request.query.push(("prefix", self.prefix.as_str()));
-        request.query.extend(self.position.as_ref().map(|(name, value)| (*name, value.as_str())));
-        request.query.extend(self.is_level.then_some(("delimiter", "/")));
-        request.query.sort_unstable();
-        let mut page: ListBucketResult = self.client.send_xml(&request, "ListBucketResult").await?;
-        let as_object = |it: CommonPrefix| ListedObject { key: it.name, ..ListedObject::default() };
-        page.contents.extend(page.common_prefixes.into_iter().filter(|_| self.is_level).map(as_object));
-        if page.encoding_type.as_deref() != Some("url") && !page.contents.is_empty() {
-            // XML parsers would remove white space at the ends of a name.
-            return unexpected("the server does not encode the keys of a list, so they may be wrong");
-        }
-        let next = page.next_continuation_token.map(|token| ("continuation-token", token));
-        if page.is_truncated && (next.is_none() || next == self.position) {
-            return unexpected("the server truncates the list and does not return the rest");
-        }
-        (self.position, self.has_ended) = (next, !page.is_truncated);
+    pub(super) async fn next(&mut self) -> Result<Vec<Named>> {
+        let max_keys = page::MAX_PAGE_KEYS.to_string();
+        let mut query = vec![("max-keys", max_keys.as_str())];
+        query.extend(self.position.as_ref().map(|(name, value)| (*name, value.as_str())));
+        query.extend(self.is_level.then_some(("delimiter", "/")));
+        let page = page::request(&self.client, self.prefix.as_str(), &query).await?;
+        self.advance(page.next_continuation_token, page.is_truncated)?;
         let mut names = Vec::with_capacity(page.contents.len());
         for object in page.contents {
-            let mut name = decode_name(&object.key)?;
-            if !name.starts_with(self.prefix.as_str()) {
-                return unexpected("the server lists keys that do not start with the requested prefix");
-            }
+            let mut name = object.key;
             // A server can ignore the delimiter, or list the marker of a folder as an object.
             if self.is_level
                 && let Some(slash) = name[self.prefix.as_str().len()..].find('/')
@@ -96,42 +70,74 @@ impl Pages {
             metadata.modified = humantime::parse_rfc3339(&object.last_modified).ok();
             names.push((name, metadata));
         }
+        names.retain(|(name, _)| !server::is_unlisted(name, self.prefix.as_str()));
+        // The findings can save the pages at further early starts, also those of later lists.
+        if let Some(server) =
+            self.client.server.as_ref().filter(|_| !self.has_ended && !self.later_starts.is_empty())
+            && server.saved(&self.client).await?.is_ordered() == Some(true)
+        {
+            self.later_starts.truncate(1);
+        }
         if self.is_level {
-            // A response has the objects and the common prefixes in two lists.
-            names.sort_by(|a, b| a.0.cmp(&b.0));
+            self.order_level(&mut names);
+        }
+        if names.iter().any(|named| self.lacks_version(named)) {
+            names = self.with_versions(names).await?;
         }
         Ok(names)
     }
-}
 
-/// Decodes the name of an object. Lists encode names like HTML forms, with `+` for a space.
-fn decode_name(text: &str) -> Result<String> {
-    let decoded = percent_decode_str(&text.replace('+', " ")).decode_utf8().map(|name| name.into_owned());
-    decoded.map_err(|source| {
-        let message = "the server lists a key that is not valid UTF-8; check the endpoint";
-        Error::new(ErrorKind::Unexpected, message).with_source(source)
-    })
-}
+    fn advance(&mut self, token: Option<String>, is_truncated: bool) -> Result<()> {
+        if is_truncated && (token.is_none() || token == self.earlier_token) {
+            let message = "the server truncates the list and does not return the rest";
+            return Err(Error::new(ErrorKind::Unexpected, message));
+        }
+        self.count += 1;
+        if self.count.is_power_of_two() {
+            self.earlier_token.clone_from(&token);
+        }
+        (self.position, self.has_ended) = (token.map(|token| ("continuation-token", token)), !is_truncated);
+        Ok(())
+    }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+    /// Sorts a page of a level. A response has the objects and the common prefixes in two lists.
+    ///
+    /// SeaweedFS lists the folder `a/` at the place of `a`, and so before `a.b`. Such a folder
+    /// waits until the server has passed all names that start with `a`.
+    fn order_level(&mut self, names: &mut Vec<Named>) {
+        names.append(&mut self.early_folders);
+        names.sort_by(|a, b| a.0.cmp(&b.0));
+        let place = |name: &str| name.strip_suffix('/').unwrap_or(name).to_owned();
+        let Some(last) = names.iter().map(|(name, _)| place(name)).max() else { return };
+        if self.has_ended || self.client.server.is_none() {
+            return;
+        }
+        let is_early = |(name, _): &&Named| {
+            self.is_common_prefix(name) && *name > last && last.starts_with(&place(name))
+        };
+        self.early_folders = names.split_off(names.len() - names.iter().rev().take_while(is_early).count());
+        self.later_starts.retain(|start| *start > last);
+        // After the key `a`, the folder `a/` can be the next name.
+        if let Some(start) = self.later_starts.pop_if(|start| !start.starts_with(&last)) {
+            self.position = Some(("start-after", start));
+        }
+    }
 
-    #[test]
-    fn list_page_is_parsed_and_decoded() {
-        let page: ListBucketResult = quick_xml::de::from_str(
-            "<?xml version=\"1.0\"?><ListBucketResult xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Name>b</Name>\
-             <EncodingType>url</EncodingType><IsTruncated>true</IsTruncated>\
-             <Contents><Key>+a%2Bb%C3%A9</Key><LastModified>2026-11-21T14:59:01.000Z</LastModified>\
-             <ETag>&quot;abc&quot;</ETag><Size>5</Size><StorageClass>STANDARD</StorageClass></Contents>\
-             <NextContinuationToken>t</NextContinuationToken></ListBucketResult>",
-        )
-        .unwrap();
-        assert!(page.is_truncated && page.next_continuation_token.as_deref() == Some("t"));
-        assert_eq!(decode_name(&page.contents[0].key).unwrap(), " a+bé");
-        assert_eq!(headers::version_of_etag(&page.contents[0].etag).as_str(), "abc");
-        let empty: ListBucketResult =
-            quick_xml::de::from_str("<ListBucketResult></ListBucketResult>").unwrap();
-        assert!(empty.contents.is_empty() && !empty.is_truncated);
+    fn lacks_version(&self, (name, metadata): &Named) -> bool {
+        let version = metadata.version.as_str();
+        (version.is_empty() || version.contains(char::is_control)) && !self.is_common_prefix(name)
+    }
+
+    /// Reads the metadata of each key that the server has listed without an ETag.
+    async fn with_versions(&self, names: Vec<Named>) -> Result<Vec<Named>> {
+        let completed = stream::iter(names).map(|named| async move {
+            let Some(key) = Key::new(&named.0).ok().filter(|_| self.lacks_version(&named)) else {
+                return Ok(Some(named));
+            };
+            let metadata = read::head(&self.client, &key).await?;
+            Ok::<_, Error>(metadata.map(|metadata| (named.0, metadata.attributes(Attributes::new()))))
+        });
+        let completed: Vec<_> = completed.buffered(LOOKUPS_IN_FLIGHT).try_collect().await?;
+        Ok(completed.into_iter().flatten().collect())
     }
 }

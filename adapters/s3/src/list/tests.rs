@@ -66,6 +66,10 @@ impl Bucket {
     fn respond<B>(&mut self, request: &Request<B>) -> Response<Full<Bytes>> {
         self.requests.push(format!("{} {}", request.method(), request.uri()));
         let decode = |text: &str| percent_decode_str(text).decode_utf8().unwrap().into_owned();
+        if request.uri().path().contains("_leasehold/server/") {
+            self.requests.pop();
+            return Response::builder().status(404).body(Full::default()).unwrap();
+        }
         if request.method() == Method::GET {
             let pairs = || request.uri().query().unwrap().split('&').filter_map(|it| it.split_once('='));
             let value = |name| pairs().find(|pair| pair.0 == name).map(|pair| decode(pair.1));
@@ -194,6 +198,32 @@ fn list_with_late_keys_is_complete_and_in_byte_order() {
             Ok(())
         });
     result.unwrap();
+}
+
+#[test]
+fn level_in_the_order_of_a_tree_is_complete() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let (s3, bucket) = runtime.block_on(Bucket::new([""; 0], BYTES, 1).serve());
+    let name = || "[ab][ab.-]{0,3}/?";
+    let cases = (btree_set(name(), 0..30), option::of(name()), select(vec![1, 2, 3, 7, 1_000]));
+    let config = ProptestConfig { cases: 500, failure_persistence: None, ..Default::default() };
+    let result = TestRunner::new(config).run(&cases, |(names, after, page_size)| {
+        let keys = names.iter().map(|name| name.replace('/', "/key"));
+        *bucket.lock() = Bucket::new(keys, TREE, page_size);
+        let items: Vec<_> = runtime.block_on(level(&s3, options("", after.as_deref())).try_collect())?;
+        let expected = names.iter().filter(|name| Some(*name) > after.as_ref());
+        prop_assert_eq!(Vec::from_iter(items.iter().map(ListItem::name)), Vec::from_iter(expected));
+        Ok(())
+    });
+    result.unwrap();
+}
+
+#[tokio::test]
+async fn late_page_of_a_level_skips_the_earlier_ones() {
+    let keys = (0..9_000).map(|number| format!("img-{number:04}"));
+    let (s3, bucket) = Bucket::new(keys, BYTES, 1_000).serve().await;
+    let items: Vec<_> = level(&s3, options("", Some("img-8500"))).try_collect().await.unwrap();
+    assert_eq!((items.len(), bucket.lock().requests.len()), (499, 2));
 }
 
 #[tokio::test]

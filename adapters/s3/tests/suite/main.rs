@@ -15,11 +15,14 @@ mod leases;
 mod log_events;
 #[cfg(target_os = "linux")]
 mod memory_usage;
+mod odd_responses;
+mod odd_server;
 mod planted_bugs;
 mod poor_network;
 mod proxies;
 mod raw_responses;
 mod request_counts;
+mod server_test;
 mod services;
 mod support;
 mod tls;

@@ -55,6 +55,8 @@ pub(crate) fn bucket(url: String) -> S3Builder {
         .access_key(ACCESS_KEY_ID, SECRET_ACCESS_KEY)
         // The store behind the server checks preconditions exactly.
         .conditional_delete(true)
+        // Faults and counts are for the requests of the calls, as on AWS.
+        .documented()
 }
 
 /// A server of a store in memory, behind a proxy that can inject faults.

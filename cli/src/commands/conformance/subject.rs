@@ -1,6 +1,6 @@
 //! Opens the store of a URL as the subject of the suite.
 
-use leasehold::{Capability, Stack};
+use leasehold::{Capability, Stack, safety::InternalFolder};
 use leasehold_conformance::Subject;
 use leasehold_fault_proxy::{FaultProxy, Rates, RequestMatcher};
 use tokio::net;
@@ -16,6 +16,7 @@ const LOST_RESPONSES: f64 = 0.5;
 /// `mem:`, where each opening creates another store, and wrong for a stack that is only consistent
 /// for the users of one handle. Their cases share one handle.
 pub(super) async fn open(url: &str) -> Result<Subject, CliError> {
+    let url = &without_nested_check(url);
     let stack = Stack::from_url(url)?;
     let store = open_or_create(url).await?;
     if stack.stores().contains(&"mem:") || !store.capabilities().supports(Capability::Linearizable) {
@@ -33,7 +34,8 @@ pub(super) async fn open(url: &str) -> Result<Subject, CliError> {
 /// The proxy must read the requests. So this changes nothing unless `url` is a bucket whose
 /// endpoint has no TLS.
 pub(super) async fn with_lost_responses(subject: Subject, url: &str) -> Subject {
-    let Some((before, address, after)) = split_at_endpoint(url) else { return subject };
+    let url = without_nested_check(url);
+    let Some((before, address, after)) = split_at_endpoint(&url) else { return subject };
     let Ok(addresses) = net::lookup_host(address).await else { return subject };
     for address in addresses {
         // A name such as `localhost` can have addresses on which the server does not listen.
@@ -41,7 +43,8 @@ pub(super) async fn with_lost_responses(subject: Subject, url: &str) -> Subject 
             continue;
         }
         let proxy = FaultProxy::start(address);
-        let when = RequestMatcher::method("PUT");
+        // The test of the server is not the subject, so its responses arrive.
+        let when = RequestMatcher::method("PUT").path_contains(InternalFolder::Conformance.name());
         proxy.random(0, Rates { when, lose_reply: LOST_RESPONSES, ..Rates::default() });
         let (before, after) = (before.to_owned(), after.to_owned());
         return subject.lossy(move || {
@@ -50,6 +53,14 @@ pub(super) async fn with_lost_responses(subject: Subject, url: &str) -> Subject 
         });
     }
     subject
+}
+
+/// Lets the suite see what an S3 server does with nested keys, which the client would refuse.
+fn without_nested_check(url: &str) -> String {
+    if !url.starts_with("s3://") || url.contains("check_nested_keys=") {
+        return url.to_owned();
+    }
+    format!("{url}{}check_nested_keys=false", if url.contains('?') { '&' } else { '?' })
 }
 
 /// Returns `HOST:PORT` of an endpoint without TLS, with the parts of the URL around it.

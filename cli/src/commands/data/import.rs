@@ -211,7 +211,11 @@ impl ImportArgs {
             let is_checked =
                 !self.transfer.replace && store.capabilities().supports(Capability::ConditionalPut);
             let condition = if is_checked { Precondition::Absent } else { Precondition::None };
-            store.put(key, body).precondition(condition).attributes(attributes).await?;
+            let put = store.adapter().put(key, body, leasehold::PutOptions::of_job(condition, attributes));
+            put.await.map_err(|error| match error.kind() {
+                ErrorKind::Unsupported(Capability::ConditionalPut) => error.with_next_step("use --replace"),
+                _ => error,
+            })?;
         }
         Ok(Transferred::Copied { name: key.to_string(), bytes, is_replaced })
     }

@@ -73,6 +73,8 @@ fn interrupted_put_aborts_its_upload() {
     file.as_file().set_len(6 << 20).unwrap();
     for signal in ["INT", "TERM"] {
         let bucket = Bucket::start();
+        run(&mut bucket.command(&["put", "tested", ""])).expect(0);
+        bucket.proxy.clear_requests();
         bucket.proxy.always(RequestMatcher::method("PUT"), Fault::BlackHole);
         let put = Running::start(bucket.command(&["put", "k", &format!("@{}", file.path().display())]));
         wait_for("both parts are sent", || (bucket.count("PUT") == 2).then_some(()));

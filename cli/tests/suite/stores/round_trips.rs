@@ -15,17 +15,28 @@ const ATOMIC: [&str; 2] = ["GET _cluster/atomic/format", "GET _cluster/atomic/na
 
 const FRAMES: &str = "GET _leasehold/frames";
 
-const FIRST_READS: [&str; 4] = [ROLE, FRAMES, "GET _locks/.preflight/result-1", "GET _locks/job"];
+const SERVER: &str = "GET _leasehold/server/1-HASH";
+
+const FIRST_READS: [&str; 5] = [ROLE, FRAMES, SERVER, "GET _locks/.preflight/result-1", "GET _locks/job"];
 
 /// Returns the method and the key of each request, with `ID` in place of a random ID.
 fn requests(bucket: &Bucket) -> Vec<String> {
     let requests = bucket.proxy.requests().into_iter().map(|request| {
         let key = request.path.trim_start_matches("/tests/");
+        let key = if key.starts_with("_leasehold/server/1-") { &SERVER[4..] } else { key };
         let is_id = |part: &&str| part.len() == 32;
         let key = key.rsplit(['/', '-']).next().filter(is_id).map_or(key.into(), |id| key.replace(id, "ID"));
         format!("{} {key}", request.method)
     });
     requests.collect()
+}
+
+/// Starts a bucket that has the findings of the test of its server.
+fn tested_bucket() -> Bucket {
+    let bucket = Bucket::start();
+    run(&mut bucket.command(&["put", "first", ""])).expect(0);
+    bucket.proxy.clear_requests();
+    bucket
 }
 
 /// Calls `start`, and checks that exactly these rounds of requests follow.
@@ -68,7 +79,7 @@ fn free_lock_takes_three_round_trips_and_two_afterwards() {
         let writes = ["PUT _locks/.preflight/result-1", "PUT _locks/.sessions/ID"];
         let mut holder =
             expect_rounds(&bucket, &[&FIRST_READS, &writes, &["PUT _locks/job"]], || start_holder(&bucket));
-        assert_eq!((holder.next_line(), bucket.proxy.count()), ("held".to_owned(), 7));
+        assert_eq!((holder.next_line(), bucket.proxy.count()), ("held".to_owned(), 8));
 
         expect_rounds(&bucket, &[&["PUT _locks/job"], &["DELETE _locks/.sessions/ID"]], || {
             holder.close_stdin()
@@ -79,7 +90,7 @@ fn free_lock_takes_three_round_trips_and_two_afterwards() {
 }
 
 #[test]
-fn held_lock_without_wait_takes_seven_reads() {
+fn held_lock_without_wait_takes_eight_reads() {
     let bucket = Bucket::start();
     let holder = start_holder(&bucket);
     assert_eq!(holder.next_line(), "held");
@@ -88,26 +99,26 @@ fn held_lock_without_wait_takes_seven_reads() {
     let mut sent = requests(&bucket);
     // On a slow machine, the command tests after a second whether the store still responds.
     sent.retain(|request| request != "DELETE _locks/.sessions/ID");
-    sent[..4].sort();
+    sent[..5].sort();
     let session = "GET _locks/.sessions/ID";
     assert_eq!(sent, [&FIRST_READS[..], &[session, session, "GET _locks/job"]].concat());
     holder.close().expect(0);
 }
 
 #[test]
-fn first_lock_of_a_store_takes_31_requests() {
-    let bucket = Bucket::start();
+fn first_lock_of_a_store_takes_32_requests() {
+    let bucket = tested_bucket();
     run(&mut bucket.command(&["lock", "--ttl", "1h", "job", "--", "true"])).expect(0);
-    assert_eq!(bucket.proxy.count(), 31, "{:#?}", requests(&bucket));
+    assert_eq!(bucket.proxy.count(), 32, "{:#?}", requests(&bucket));
 }
 
 #[test]
 fn put_takes_two_round_trips_and_get_one() {
-    let bucket = Bucket::start();
+    let bucket = tested_bucket();
     let start = |arguments: &[&str]| Running::start(bucket.command(arguments));
-    let checks = [ROLE, FRAMES, ATOMIC[0], ATOMIC[1]];
+    let checks = [ROLE, FRAMES, SERVER, ATOMIC[0], ATOMIC[1]];
     expect_rounds(&bucket, &[&checks, &["PUT k"]], || start(&["put", "k", "v"])).wait().expect(0);
-    assert_eq!(bucket.proxy.count(), 5);
+    assert_eq!(bucket.proxy.count(), 6);
     let got = expect_rounds(&bucket, &[&["GET k", ATOMIC[0], ATOMIC[1]]], || start(&["get", "k"])).wait();
     assert_eq!((got.expect(0).stdout.trim(), bucket.proxy.count()), ("v", 3));
 }

@@ -130,7 +130,8 @@ impl Site {
             (store.to_owned() + &name.replace(|it: char| it.is_ascii_hexdigit(), ""), size)
         };
         // The records that a process leaves of its session and its tests of the store expire.
-        let content = self.content().into_iter().filter(|(key, ..)| !InternalFolder::Locks.contains(key));
+        let is_trace = |key: &Key| InternalFolder::Locks.contains(key) || key.contains("_leasehold/server/");
+        let content = self.content().into_iter().filter(|(key, ..)| !is_trace(key));
         let mut result: Vec<_> = content.map(shape).collect();
         result.sort();
         result
@@ -145,7 +146,9 @@ impl Site {
         self.run(command).expect(0);
         let (expected, requests) = (self.result(), self.proxy.requests());
         let (mut unknown, mut runs) = (BTreeSet::new(), 0);
-        for (index, request) in requests.iter().enumerate() {
+        // The test of the server is the same for each command.
+        let is_chosen = |it: &RecordedRequest| command == IMPORT || !it.path.contains("_leasehold/server/");
+        for (index, request) in requests.iter().enumerate().filter(|(_, it)| is_chosen(it)) {
             // The order of concurrent requests varies, so only those of the same kind are counted.
             let mut kind = RequestMatcher::method(request.method.as_str());
             if request.method == "GET" {
@@ -172,7 +175,8 @@ impl Site {
                 }
             }
         }
-        assert!(runs >= requests.len(), "{command}: {runs} failures of {} requests", requests.len());
+        let chosen = requests.iter().filter(|it| is_chosen(it)).count();
+        assert!(runs >= chosen, "{command}: {runs} failures of {chosen} requests");
         println!("{command}: {} requests, {runs} runs", requests.len());
         Vec::from_iter(unknown)
     }

@@ -368,7 +368,8 @@ impl Replica {
                 (effect, mark_body(&self.environment), attributes)
             }
         };
-        let options = PutOptions::from(condition).attributes(attributes);
+        let mut options = PutOptions::from(condition).attributes(attributes);
+        options.is_of_job = rules.own_write.is_none();
         rules.gate.put(key, body, options, evidence).await.map(|_| effect).inspect_err(|error| {
             if rules.own_write.is_some() && error.kind() == ErrorKind::InvalidInput {
                 let warn =

@@ -5,8 +5,8 @@ use futures_util::{
     stream::{StreamExt, TryStreamExt},
 };
 use leasehold_core::{
-    BoxStream, DeleteOptions, Entry, Error, ErrorKind, Key, ListOptions, Prefix, PutOptions, Result, Store,
-    Version,
+    BoxStream, DeleteOptions, Entry, Error, ErrorKind, Key, ListOptions, Precondition, Prefix, PutOptions,
+    Result, Store, Version,
     safety::{Phase, Role},
 };
 
@@ -96,7 +96,7 @@ impl Run<'_> {
             let mark = Mark { version: Version::new(self.tiers.environment.random_id()), ..mark };
             attributes = mark.add_to(attributes, &self.tiers.attributes)?;
         }
-        self.tiers.hot.put(key, object.body, PutOptions::default().attributes(attributes)).await?;
+        self.tiers.hot.put(key, object.body, PutOptions::of_job(Precondition::None, attributes)).await?;
         self.count_copy(object.metadata.size);
         Ok(())
     }

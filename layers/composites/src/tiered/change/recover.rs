@@ -179,7 +179,7 @@ impl Run<'_> {
         let version = Version::new(tiers.environment.random_id());
         let mark = Mark { name: value.name.clone(), version, size: cold.size, modified: value.time };
         let attributes = mark.add_to(tiers.saved_attributes(&cold)?, &tiers.attributes)?;
-        let options = PutOptions::from(precondition).attributes(attributes);
+        let options = PutOptions::of_job(precondition, attributes);
         tiers.raise_format().await?;
         match tiers.hot.put(&value.key, mark.name.mark_content().into(), options).await {
             Err(error) if error.is_lost_race() => Ok(false),
