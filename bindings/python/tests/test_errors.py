@@ -101,16 +101,24 @@ def test_write_without_response_has_unknown_outcome() -> None:
 
     class FailsAtFirstWrite(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
-            if not has_failed.is_set():
-                self.send_response(404)
-                self.end_headers()
-                self.wfile.write(b"<Error><Code>NoSuchKey</Code></Error>")
+            if "/_leasehold/server/" in self.path:
+                # Without the test of the server, the first write is that of the key.
+                self.refuse(403, "AccessDenied")
+            elif not has_failed.is_set():
+                self.refuse(404, "NoSuchKey")
 
         do_HEAD = do_GET
 
         def do_PUT(self) -> None:
             self.rfile.read(int(self.headers["Content-Length"]))
-            has_failed.set()
+            if self.path == "/bucket/key":
+                has_failed.set()
+            self.do_GET()
+
+        def refuse(self, status: int, code: str) -> None:
+            self.send_response(status)
+            self.end_headers()
+            self.wfile.write(f"<Error><Code>{code}</Code></Error>".encode())
 
     with ThreadingHTTPServer(("127.0.0.1", 0), FailsAtFirstWrite) as server:
         threading.Thread(target=server.serve_forever, daemon=True).start()
