@@ -11,6 +11,7 @@
 //! | Use exclusive and shared locks, semaphores, several locks at once | [`Locks`] |
 //! | Elect a leader and publish its address | [`Elections`] |
 //! | Write data that only the current holder may change | [`FencedStore`] |
+//! | Keep such data in memory, and let many updates share one put | [`Cell`] |
 //! | Find out which nodes are running | [`membership`] |
 //! | Distribute shards over the nodes, and route requests to them | [`shards`] |
 //! | Generate unique numbers | [`IdAllocator`] for ranges, [`Counter`] for single numbers |
@@ -34,7 +35,8 @@
 //!   1 % of real time. A wrong wall clock on the store, or on the nodes, does not matter. Only
 //!   errors on both sides that agree with each other can end a lease early.
 //! - **L5:** After a new holder has read or written a key through its [`FencedStore`], no fenced
-//!   write with an older fencing token changes that key. This does not depend on clocks.
+//!   write with an older fencing token changes that key. This does not depend on clocks. Reading a
+//!   [`Cell`] does not count.
 //!
 //! L4 prevents wasted work. It does not protect data: a process can be paused between checking its
 //! lease and writing. L5 protects data, so write through a [`FencedStore`].
@@ -61,6 +63,7 @@ mod preflight;
 pub mod records;
 mod sequences;
 pub mod shards;
+mod task;
 #[cfg(test)]
 mod testing;
 mod token;
@@ -68,9 +71,10 @@ mod tokio_clock;
 mod ttl;
 mod wait;
 mod watch;
+mod window;
 
 pub use election::{Elections, Leadership};
-pub use fenced::{FencedList, FencedPut, FencedRecord, FencedStore};
+pub use fenced::{Cell, FencedList, FencedPut, FencedRecord, FencedStore};
 pub use latch::Latch;
 #[doc(hidden)]
 pub use lease::renewal::spawn_background;

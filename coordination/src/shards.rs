@@ -31,6 +31,7 @@
 mod assignments;
 mod candidate;
 mod coordinator;
+mod counts;
 mod events;
 mod failures;
 mod guard;
@@ -60,13 +61,9 @@ pub use lease::{JoinLeaseCoordinator, LeaseCoordinator};
 pub use map::ShardMap;
 pub use plan::{Change, Plan, PlanOptions};
 pub use planner::plan;
-pub use router::{LocalShard, Route, ShardRouter, StartShardRouter};
+pub use router::{Forwarded, LocalShard, Route, RouterStatus, ShardRouter, StartShardRouter};
 pub use routes::{Peer, Routes};
 pub use shard::{Shard, ShardId, ShardState};
-
-/// The limit of the concurrent requests of one task. With 30 ms for each, it reads the leases of
-/// 4,096 shards in a second.
-const MAX_CONCURRENT_REQUESTS: usize = 128;
 
 /// Returns the owners of all shards in `store`, for display and command lines.
 ///

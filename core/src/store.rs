@@ -64,6 +64,15 @@ pub struct Store {
     adapter: Arc<dyn StorageAdapter>,
     environment: Environment,
     open_moment: Option<moment::OpenMoment>,
+    namespaces: Option<Arc<Namespaces>>,
+}
+
+/// The namespaces that [`Store::namespace`] has added.
+struct Namespaces {
+    /// Their names, each with a final slash.
+    prefix: String,
+    /// The adapter of the outermost other layer.
+    base: Arc<dyn StorageAdapter>,
 }
 
 impl Store {
@@ -74,7 +83,7 @@ impl Store {
 
     /// Creates a store that uses a shared adapter.
     pub fn from_adapter(adapter: Arc<dyn StorageAdapter>) -> Self {
-        Self { adapter, environment: Environment::default(), open_moment: None }
+        Self { adapter, environment: Environment::default(), open_moment: None, namespaces: None }
     }
 
     /// Replaces the clock and the random number generator, for tests and simulations.
@@ -98,8 +107,12 @@ impl Store {
     /// Clones that were created before are not affected.
     #[must_use]
     pub fn layer(self, layer: impl Layer) -> Self {
+        let adapter = layer.layer(self.adapter);
+        let namespaces = self
+            .namespaces
+            .map(|it| Arc::new(Namespaces { prefix: it.prefix.clone(), base: adapter.clone() }));
         // The layer can be used only once, so a view of one moment would lack it.
-        Self { adapter: layer.layer(self.adapter), open_moment: None, ..self }
+        Self { adapter, open_moment: None, namespaces, ..self }
     }
 
     /// Returns a store for the keys under `name`.
@@ -111,8 +124,21 @@ impl Store {
     /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if `name` is not a
     /// [valid name](crate::Key::from_name).
     pub fn namespace(&self, name: impl IntoKey) -> Result<Self> {
+        let (name, (base, prefix)) = (name.into_key()?, self.base_and_prefix());
+        let namespaces =
+            Some(Arc::new(Namespaces { prefix: format!("{prefix}{name}/"), base: base.clone() }));
         let namespace = Namespace::new(name)?;
-        Ok(self.clone().wrap(move |store| store.layer(namespace.clone())))
+        let store = Self { namespaces: None, ..self.clone() };
+        Ok(Self { namespaces, ..store.wrap(move |store| store.layer(namespace.clone())) })
+    }
+
+    /// Returns the adapter below the outermost namespaces, and the prefix of all namespaces.
+    ///
+    /// Two handles with the same adapter reach the same value if the prefix and the key form the
+    /// same text.
+    #[doc(hidden)]
+    pub fn base_and_prefix(&self) -> (&Arc<dyn StorageAdapter>, &str) {
+        self.namespaces.as_ref().map_or((&self.adapter, ""), |it| (&it.base, &it.prefix))
     }
 
     /// Returns the adapter, including all layers. For code that needs the [`StorageAdapter`]

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use futures_util::{StreamExt, future::join_all, stream};
 use leasehold::{
     Result, Store,
     coordination::{
-        Locks, Node, Wait,
-        shards::{ShardCoordinator, ShardRouter, owners},
+        Leases, Locks, Node, Wait,
+        shards::{LeaderCoordinator, ShardCoordinator, ShardRouter, owners},
     },
     log::Log,
 };
@@ -98,5 +99,59 @@ pub(crate) async fn node<C: ShardCoordinator>(
     let cost = meters[measured].measure_idle_minute().await;
     routers[measured].route("key", Wait::Try).await.unwrap();
     assert_eq!(owners(&meters[0].connect(&server)).await.unwrap().per_node().len(), 3);
+    cost
+}
+
+pub(crate) async fn hot_cell() -> Cost {
+    let (store, meter) = single(Kind::Bucket);
+    let lease = Leases::connect(store.clone(), node_name(0)).await.unwrap().acquire("count").await.unwrap();
+    let cell = lease.fenced(store).cell::<u64>("count").unwrap();
+    let client = async |()| {
+        for _ in 0..50 {
+            cell.update(|count| *count += 1).await.unwrap();
+        }
+    };
+    let cost = meter.measure(async { drop(join_all([(); 64].map(client)).await) }).await;
+    assert_eq!(cell.read(|count| *count).await.unwrap(), 64 * 50);
+    cost
+}
+
+/// Measures the requests for data, while each of three nodes is replaced.
+pub(crate) async fn restart_with_cells() -> Cost {
+    const CELLS: u64 = 4096;
+    let (server, meter) = (Server::new("store", Kind::Bucket, &environment()), Meter::default());
+    let start = async |number| {
+        let shards = LeaderCoordinator::join(Meter::default().connect(&server), node_name(number), 256);
+        ShardRouter::start(shards.await.unwrap(), meter.connect(&server).namespace("cells").unwrap()).await
+    };
+    let visit_all = async |routers: &[ShardRouter], writes: bool| {
+        sleep(Duration::from_secs(60)).await;
+        let visit = async |number: u64| {
+            let name = number.to_string();
+            let shard = routers.iter().find_map(|router| router.local(&name).unwrap()).unwrap();
+            let cell = shard.cell::<u64>(name).unwrap();
+            match writes {
+                true => cell.update(move |value| *value = number).await.unwrap(),
+                false => assert_eq!(cell.read(|value| *value).await.unwrap(), number),
+            }
+        };
+        stream::iter(0..CELLS).for_each_concurrent(64, visit).await;
+    };
+    let mut routers = join_all((0..3).map(start)).await;
+    visit_all(&routers, true).await;
+    let store = Meter::default().connect(&server);
+    let versions = async || {
+        Vec::from_iter(store.list("cells/").await.unwrap().into_iter().map(|it| it.metadata.version))
+    };
+    let before = versions().await;
+    let restart = async {
+        for number in 3..6 {
+            routers.remove(0).shutdown().await.unwrap();
+            routers.push(start(number).await);
+            visit_all(&routers, false).await;
+        }
+    };
+    let cost = meter.measure(restart).await;
+    assert!(before.len() as u64 == CELLS && before == versions().await, "a value was written");
     cost
 }

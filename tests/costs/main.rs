@@ -75,6 +75,11 @@ fn measure() -> Table {
             "an idle minute of one of 3 nodes with 256 leases, bucket",
             paused(cluster::node(0, async |store, node| LeaseCoordinator::join(store, node, 256).await)),
         ),
+        ("3,200 updates of one cell by 64 clients, bucket", paused(cluster::hot_cell())),
+        (
+            "4,096 cells, read after each of 3 restarts without a put, bucket",
+            paused(cluster::restart_with_cells()),
+        ),
         ("a snapshot of 2,500 unchanged keys, bucket", paused(jobs::snapshot())),
         ("a sync of 2,500 unchanged keys, mirror of two buckets", paused(jobs::sync())),
         ("check of 500 unchanged keys and a log, mirror on S3", real_time(jobs::check())),

@@ -40,26 +40,33 @@ impl FencedStore {
         history: History,
         value: Option<&Bytes>,
     ) -> Result<()> {
+        let _write = self.cells.other_write(self.path(key));
+        let written = self.send(key, base, history, value).await;
+        match &written {
+            Ok(Some(record)) => self.cache(key, record.clone()),
+            Ok(None) | Err(_) => self.uncache(key),
+        }
+        written.map(drop)
+    }
+
+    /// Works like [`replace`](Self::replace), but changes no cache. Returns the new record, or
+    /// `None` if another write has replaced it already.
+    pub(super) async fn send(
+        &self,
+        key: &Key,
+        base: Option<&Version>,
+        history: History,
+        value: Option<&Bytes>,
+    ) -> Result<Option<RecordVersion>> {
         self.check_size(key, value)?;
         let header = Header { lease: (*self.lease).into(), token: self.token, history };
         let bytes = header.encode(value);
         let write =
             ConditionalWrite { store: &self.store, key, bytes: &bytes, base, history: &header.history };
         let history_of = |record: &Bytes| Header::decode(record).map(|(header, _)| header.history);
-        match write.send(&|| self.time_left(), &history_of).await {
-            Ok(Some(version)) => {
-                self.cache(key, RecordVersion { header, version });
-                Ok(())
-            }
-            Ok(None) => {
-                self.uncache(key);
-                Ok(())
-            }
-            Err(error) => {
-                self.uncache(key);
-                Err(self.with_context(error, key))
-            }
-        }
+        let version = write.send(&|| self.time_left(), &history_of).await;
+        let version = version.map_err(|error| self.with_context(error, key))?;
+        Ok(version.map(|version| RecordVersion { header, version }))
     }
 
     /// Rejects a value that would not fit into a record with the longest possible header. A later

@@ -1,13 +1,22 @@
 //! A store whose writes carry a fencing token.
 
-use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    fmt,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use futures_util::future::BoxFuture;
 use leasehold_core::{Bytes, Capability, Change, Error, ErrorKind, IntoKey, Key, Result, Store, Version};
 use parking_lot::Mutex;
 
-use super::{header::Header, queue::WriteQueues};
-use crate::{Token, call::read_with_timeout, lease::validity::Validity};
+use super::{
+    cell::{Cells, OwnedCells},
+    header::Header,
+    queue::WriteQueues,
+};
+use crate::{Token, call::read_with_timeout, lease::validity::Validity, window::SharedWindow};
 
 /// The maximum number of attempts of a write, if other handles of the holder write the same key.
 pub(super) const MAX_ATTEMPTS: u32 = 100;
@@ -27,7 +36,8 @@ const MAX_KEYS: usize = 65_536;
 /// Clones and [namespaces](FencedStore::namespace) share one cache. Their writers of one key wait
 /// for each other, except in transactions. So create the store once, and clone it for each task. A
 /// write whose future is not polled delays the other writers of its key by up to two seconds, and
-/// can then be applied after them.
+/// can then be applied after them. For a value that many tasks read or update, use a
+/// [`cell`](FencedStore::cell).
 ///
 /// # Guarantee
 /// After a holder has read or written a key, no holder with an older fencing token can change that
@@ -70,11 +80,18 @@ pub struct FencedStore {
     pub(super) token: Token,
     /// `None` disables the local expiry check.
     pub(super) validity: Option<Arc<Validity>>,
-    /// The namespaces that were added to this handle, each with a final slash.
-    pub(super) prefix: Arc<str>,
     pub(super) sealed: VersionCache,
     pub(super) queues: Arc<WriteQueues>,
+    pub(super) cells: Cells,
+    /// `None` if cells can have any name.
+    pub(super) placement: Option<Arc<Placement>>,
+    /// Limits the reads while it exists.
+    pub(super) window: Weak<SharedWindow>,
 }
+
+/// Returns the other leases from which a cell with this name may pass to the holder, or an error if
+/// the name belongs to another lease.
+pub(super) type Placement = dyn Fn(&str) -> Result<Vec<String>> + Send + Sync;
 
 /// The last known version of each record that carries the fencing token of its reader, by its path.
 #[derive(Clone, Default)]
@@ -99,14 +116,36 @@ pub(super) struct CurrentValue {
 }
 
 impl FencedStore {
-    pub(crate) fn new(store: Store, lease: &str, token: Token, validity: Arc<Validity>) -> Self {
-        let (prefix, sealed, queues) = Default::default();
-        Self { store, lease: lease.into(), token, validity: Some(validity), prefix, sealed, queues }
+    pub(crate) fn new(
+        store: Store,
+        lease: &str,
+        token: Token,
+        validity: Arc<Validity>,
+        cells: &OwnedCells,
+    ) -> Self {
+        let (sealed, queues, placement, window) = Default::default();
+        let (lease, validity, cells) = (lease.into(), Some(validity), cells.handle());
+        Self { store, lease, token, validity, sealed, queues, cells, placement, window }
     }
 
     /// Returns this store with a cache that other holders on the same [`Store`] use, too.
     pub(crate) fn with_cache(self, sealed: VersionCache) -> Self {
         Self { sealed, ..self }
+    }
+
+    /// Returns this store with a [`Placement`] of its cells.
+    pub(crate) fn with_placement(
+        self,
+        placement: impl Fn(&str) -> Result<Vec<String>> + Send + Sync + 'static,
+    ) -> Self {
+        Self { placement: Some(Arc::new(placement)), ..self }
+    }
+
+    /// Returns this store with a limit of its reads, which ends when `window` is dropped.
+    ///
+    /// That limits its puts, too, because the first put of a key follows a read.
+    pub(crate) fn with_window(self, window: &Arc<SharedWindow>) -> Self {
+        Self { window: Arc::downgrade(window), ..self }
     }
 
     /// Returns a fenced store for the keys under `name`; see [`Store::namespace`].
@@ -116,9 +155,7 @@ impl FencedStore {
     /// # Errors
     /// Those of [`Store::namespace`].
     pub fn namespace(&self, name: impl IntoKey) -> Result<Self> {
-        let name = name.into_key()?;
-        let prefix = format!("{}/", self.path(&name)).into();
-        Ok(Self { store: self.store.namespace(name)?, prefix, ..self.clone() })
+        Ok(Self { store: self.store.namespace(name)?, ..self.clone() })
     }
 
     /// Returns the fencing token that every write carries.
@@ -200,7 +237,7 @@ impl FencedStore {
         Box::pin(async move { self.in_turn(&key, self.read_and_commit(&key, decide)).await })
     }
 
-    async fn in_turn<T>(&self, key: &Key, write: BoxFuture<'_, T>) -> T {
+    pub(super) async fn in_turn<T>(&self, key: &Key, write: BoxFuture<'_, T>) -> T {
         self.queues.in_turn(&*self.store.environment().clock, self.path(key), write).await
     }
 
@@ -234,35 +271,48 @@ impl FencedStore {
         })
     }
 
-    /// Reads a record. Fails if it belongs to another lease or carries a newer fencing token.
+    /// Reads a record, and caches its version. Fails if it belongs to another lease or carries a
+    /// newer fencing token.
     pub(super) async fn read_current(&self, key: &Key) -> Result<CurrentValue> {
-        let limit = self.time_left().map_err(|error| self.with_context(error, key))?;
-        let read = read_with_timeout(&*self.store.environment().clock, limit, Box::pin(self.read(key))).await;
-        let Some((header, value, version)) = read.map_err(|error| self.with_context(error, key))? else {
-            return Ok(CurrentValue { base: None, value: None });
-        };
-        if *header.lease != *self.lease {
-            let message = format!(
-                "the record belongs to the lease {:?}, not to {:?}; use the lease {0:?}, or adopt the value",
-                header.lease, self.lease
-            );
-            return Err(self.with_context(Error::invalid_input(message), key));
+        let current = self.read_uncached(key, &[]).await?;
+        if let Some(base) = current.base.as_ref().filter(|base| base.header.token == self.token) {
+            self.cache(key, base.clone());
         }
-        if header.token > self.token {
-            return Err(self.with_context(fenced(self.token, header.token), key));
-        }
-        let current = RecordVersion { header, version };
-        if current.header.token == self.token {
-            self.cache(key, current.clone());
-        }
-        Ok(CurrentValue { base: Some(current), value })
+        Ok(current)
     }
 
-    async fn read(&self, key: &Key) -> Result<Option<(Header, Option<Bytes>, Version)>> {
-        let Some(object) = self.store.get(key).await? else { return Ok(None) };
-        let version = object.version().clone();
-        let (header, value) = Header::decode_at(key, &object.bytes().await?)?;
-        Ok(Some((header, value, version)))
+    /// Reads a record of this lease without a newer fencing token, or one of `former_leases`.
+    pub(super) async fn read_uncached(&self, key: &Key, former_leases: &[String]) -> Result<CurrentValue> {
+        let read = match self.window.upgrade() {
+            Some(window) => {
+                let (clock, store, key) = (self.store.environment().clock.clone(), self.clone(), key.clone());
+                window.send(clock, Box::pin(async move { store.read(&key).await })).await
+            }
+            None => self.read(key).await,
+        };
+        let current = read.map_err(|error| self.with_context(error, key))?;
+        let error = match current.base.as_ref().map(|base| &base.header) {
+            Some(header) if former_leases.contains(&header.lease) => return Ok(current),
+            Some(header) if *header.lease != *self.lease => Error::invalid_input(format!(
+                "the record belongs to the lease {:?}, not to {:?}; use the lease {0:?}, or adopt the value",
+                header.lease, self.lease
+            )),
+            Some(header) if header.token > self.token => fenced(self.token, header.token),
+            _ => return Ok(current),
+        };
+        Err(self.with_context(error, key))
+    }
+
+    async fn read(&self, key: &Key) -> Result<CurrentValue> {
+        let read = async {
+            let Some(object) = self.store.get(key).await? else {
+                return Ok(CurrentValue { base: None, value: None });
+            };
+            let version = object.version().clone();
+            let (header, value) = Header::decode_at(key, &object.bytes().await?)?;
+            Ok(CurrentValue { base: Some(RecordVersion { header, version }), value })
+        };
+        read_with_timeout(&*self.store.environment().clock, self.time_left()?, Box::pin(read)).await
     }
 
     /// Returns the cached version of a record, if it carries this fencing token.
@@ -289,9 +339,9 @@ impl FencedStore {
         self.sealed.0.lock().remove(&self.path(key));
     }
 
-    /// Returns the name of `key` that is the same in all namespaces of this handle.
-    fn path(&self, key: &Key) -> String {
-        format!("{}{}", self.prefix, key.as_str())
+    /// Returns the full key, which is the same in all namespaces of the store.
+    pub(super) fn path(&self, key: &Key) -> String {
+        format!("{}{}", self.store.base_and_prefix().1, key.as_str())
     }
 
     /// Converts the key, and checks the lease and the capabilities of the store.

@@ -132,9 +132,11 @@ fn fenced_store(store: &Store, token: u64) -> FencedStore {
         lease: "l".into(),
         token: Token::new(token),
         validity: None,
-        prefix: Arc::default(),
         sealed: VersionCache::default(),
         queues: Arc::default(),
+        cells: super::OwnedCells::new(crate::Ttl::default()).handle(),
+        placement: None,
+        window: std::sync::Weak::new(),
     }
 }
 

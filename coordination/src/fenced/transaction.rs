@@ -157,7 +157,7 @@ impl Records {
         inner: &dyn StorageAdapter,
         operations: Vec<Operation>,
     ) -> Result<Vec<Result<Outcome>>> {
-        let (mut stored, mut written) = (Vec::new(), HashSet::new());
+        let (mut stored, mut written, mut writes) = (Vec::new(), HashSet::new(), Vec::new());
         for operation in operations {
             let key = operation.key().clone();
             let seen = self.seen(&key).await?;
@@ -181,6 +181,7 @@ impl Records {
             };
             let record = self.encode(&key, &seen, value.as_ref())?;
             self.fenced.uncache(&key);
+            writes.push(self.fenced.cells.other_write(self.fenced.path(&key)));
             stored.push(Operation::Put(key, record.into(), precondition.into()));
         }
         self.fenced.time_left()?;

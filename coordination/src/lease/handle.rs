@@ -13,7 +13,7 @@ use super::{
     renewal::{RecordAfterRelease, ReleaseRequest, RenewalTask, already_ended},
     validity::{EndReason, Validity},
 };
-use crate::{FencedStore, LeaseState, Node, Token, Ttl, node::check_node};
+use crate::{FencedStore, LeaseState, Node, Token, Ttl, fenced::OwnedCells, node::check_node};
 
 /// A lease that this process holds.
 ///
@@ -35,6 +35,7 @@ pub struct Lease {
     token: Token,
     ttl: Ttl,
     validity: Arc<Validity>,
+    cells: OwnedCells,
     release: Option<oneshot::Sender<ReleaseRequest>>,
     /// Keeps the renewal thread alive.
     _inner: Arc<LeasesInner>,
@@ -65,8 +66,8 @@ pub(super) fn start(
     };
     inner.renewal_thread.spawn(Box::pin(task.run(machine)))?;
     tracing::debug!(lease = name, token = token.get(), node = inner.node.name(), "lease acquired");
-    let (name, node) = (name.to_owned(), inner.node.clone());
-    Ok(Lease { name, node, token, ttl, validity, release: Some(release), _inner: inner.clone() })
+    let (name, node, cells) = (name.to_owned(), inner.node.clone(), OwnedCells::new(ttl));
+    Ok(Lease { name, node, token, ttl, validity, cells, release: Some(release), _inner: inner.clone() })
 }
 
 impl Lease {
@@ -132,7 +133,7 @@ impl Lease {
     /// `store` may be another store than the one that contains the lease. See [`FencedStore`] for
     /// what it guarantees.
     pub fn fenced(&self, store: Store) -> FencedStore {
-        FencedStore::new(store, &self.name, self.token, Arc::clone(&self.validity))
+        FencedStore::new(store, &self.name, self.token, Arc::clone(&self.validity), &self.cells)
     }
 
     /// Releases the lease, so that another node can acquire it immediately.

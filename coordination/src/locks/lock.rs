@@ -10,7 +10,7 @@ use std::{
 use leasehold_core::{Error, Result, Store};
 
 use super::release::HeldClaim;
-use crate::{EndReason, FencedStore, Token, lease::validity::Validity};
+use crate::{EndReason, FencedStore, Token, fenced::OwnedCells, lease::validity::Validity};
 
 /// A lock that this process holds: exclusive, shared, or one permit of a semaphore.
 ///
@@ -32,6 +32,7 @@ pub struct Lock {
     token: Token,
     exclusive: bool,
     validity: Arc<Validity>,
+    cells: OwnedCells,
     poll: Duration,
 }
 
@@ -44,6 +45,7 @@ impl Lock {
             token,
             exclusive,
             validity: Arc::new(Validity::within(claim.session.validity().clone())),
+            cells: OwnedCells::new(claim.inner.ttl),
             poll: claim.inner.ttl.poll(),
             claim: Some(claim),
         }
@@ -116,7 +118,7 @@ impl Lock {
                 self.name
             )));
         }
-        Ok(FencedStore::new(store, &self.name, self.token, Arc::clone(&self.validity)))
+        Ok(FencedStore::new(store, &self.name, self.token, Arc::clone(&self.validity), &self.cells))
     }
 
     /// Releases the lock. The next request in the queue then holds it immediately.

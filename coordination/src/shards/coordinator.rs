@@ -7,6 +7,7 @@ use leasehold_core::{BoxStream, Error, Result, async_trait};
 
 use super::{
     assignments::{Assignments, ShardOwner},
+    counts::Count,
     events::ShardEvent,
     guard::ShardGuard,
     map::ShardMap,
@@ -25,9 +26,10 @@ use crate::{Node, Wait};
 ///   its share. It needs no leader, but renews each lease separately.
 ///
 /// All nodes must use the same coordinator and the same number of shards; a node that disagrees
-/// with a running one cannot join. Both can change after all nodes have stopped. Your data is not
-/// moved then, so choose several times the number of nodes that you expect. Each coordinator counts
-/// its own fencing tokens, so they only grow across a change if the clocks show the right time.
+/// with a running one cannot join. Both can change after all nodes have stopped, the number only
+/// with [`reshard_from`](super::JoinLeaderCoordinator::reshard_from). So choose several times the
+/// number of nodes that you expect. Each coordinator counts its own fencing tokens, so they only
+/// grow across a change if the clocks show the right time.
 ///
 /// All coordinators on a store share the same shards. If a program has two sets of shards, for
 /// example for mails and for images, join each with a namespace of its own:
@@ -46,6 +48,13 @@ pub trait ShardCoordinator: fmt::Debug + Send + Sync + 'static {
 
     /// Returns the number of shards. They are numbered from 0.
     fn count(&self) -> u32;
+
+    /// Returns the other numbers of shards that the cluster has had. The default has none.
+    ///
+    /// A [cell](super::LocalShard::cell) passes to its owner only from its shard under one of them.
+    fn former_counts(&self) -> &[u32] {
+        &[]
+    }
 
     /// Returns the shard of a key; see [`ShardId::of`].
     fn shard_of(&self, key: &str) -> ShardId {
@@ -137,11 +146,12 @@ pub trait ShardCoordinator: fmt::Debug + Send + Sync + 'static {
     async fn leave(&self) -> Result<()>;
 }
 
-/// Checks the number of shards of a new coordinator.
-pub(super) fn check_count(count: u32) -> Result<()> {
-    if (1..=ShardMap::MAX_SHARDS as u32).contains(&count) {
+/// Checks the numbers of shards of a new coordinator.
+pub(super) fn check_count(count: Count) -> Result<()> {
+    let mut counts = std::iter::once(count.shards).chain(count.replaces);
+    let Some(count) = counts.find(|count| !(1..=ShardMap::MAX_SHARDS as u32).contains(count)) else {
         return Ok(());
-    }
+    };
     let message = format!("the number of shards must be 1 to {}, not {count}", ShardMap::MAX_SHARDS);
     Err(Error::invalid_input(message))
 }

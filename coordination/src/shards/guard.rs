@@ -6,7 +6,11 @@ use leasehold_core::{BoxFuture, Error, Result, Store, async_trait, metric, metri
 use tokio::sync::watch;
 
 use super::shard::ShardId;
-use crate::{EndReason, FencedStore, Leases, Token, lease::validity::Validity};
+use crate::{
+    EndReason, FencedStore, Leases, Token, Ttl,
+    fenced::{CellCache, OwnedCells},
+    lease::validity::Validity,
+};
 
 /// Returns a shard to the coordinator that assigned it.
 #[async_trait]
@@ -33,7 +37,8 @@ pub struct ShardGuard {
     shard: ShardId,
     token: Token,
     validity: Arc<Validity>,
-    poll_interval: Duration,
+    ttl: Ttl,
+    cells: OwnedCells,
     revoked: watch::Receiver<bool>,
     gauge: Gauge,
     /// `None` after the release has started.
@@ -45,14 +50,28 @@ impl ShardGuard {
         shard: ShardId,
         token: Token,
         validity: Arc<Validity>,
-        poll_interval: Duration,
+        ttl: Ttl,
         revoked: watch::Receiver<bool>,
         gauge: Gauge,
         release: Box<dyn ReleaseHandle>,
     ) -> Self {
         tracing::info!(shard = shard.get(), token = token.get(), "shard assigned");
         gauge.add(1);
-        Self { shard, token, validity, poll_interval, revoked, gauge, release: Some(release) }
+        Self {
+            shard,
+            token,
+            validity,
+            ttl,
+            cells: OwnedCells::new(ttl),
+            revoked,
+            gauge,
+            release: Some(release),
+        }
+    }
+
+    /// Lets the stores that are fenced from now on keep their cells in `cache`.
+    pub(super) fn share_cells(&mut self, cache: Arc<CellCache>) {
+        self.cells = OwnedCells::in_cache(cache, self.ttl);
     }
 
     /// Returns the shard.
@@ -97,7 +116,7 @@ impl ShardGuard {
     /// # Cancel safety
     /// The future can be dropped and created again at any time.
     pub fn ended(&self) -> impl Future<Output = EndReason> + Send + 'static {
-        Arc::clone(&self.validity).ended(self.poll_interval)
+        Arc::clone(&self.validity).ended(self.ttl.poll())
     }
 
     /// Waits until the coordinator revokes the shard.
@@ -121,7 +140,7 @@ impl ShardGuard {
     ///
     /// It rejects a write if a newer owner has already accessed the key.
     pub fn fenced(&self, store: Store) -> FencedStore {
-        FencedStore::new(store, &lease_name(self.shard), self.token, Arc::clone(&self.validity))
+        FencedStore::new(store, &lease_name(self.shard), self.token, Arc::clone(&self.validity), &self.cells)
     }
 
     /// Releases the shard, so that another node can own it.

@@ -7,7 +7,6 @@ mod rounds;
 mod routes;
 mod schedule;
 mod search;
-mod window;
 
 use std::{fmt, future::IntoFuture, sync::Arc, time::Duration};
 
@@ -18,6 +17,7 @@ use leasehold_core::{BoxStream, Result, Store, async_trait};
 use super::{
     assignments::{Assignments, ShardOwner},
     coordinator::{ShardCoordinator, already_owned, check_count, check_shard},
+    counts::Count,
     events::ShardEvent,
     guard::{ShardGuard, lease_name},
     leader::remove_map,
@@ -43,7 +43,8 @@ const MAX_CONCURRENT_READS: usize = 16;
 pub struct JoinLeaseCoordinator {
     store: Store,
     node: Node,
-    count: u32,
+    count: Count,
+    records_count: bool,
     ttl: Ttl,
     metadata: NodeMetadata,
     takes_share: bool,
@@ -64,6 +65,20 @@ impl JoinLeaseCoordinator {
     /// shards.
     pub fn metadata(mut self, metadata: NodeMetadata) -> Self {
         self.metadata = metadata;
+        self
+    }
+
+    /// Allows this node to replace the number of shards of the cluster, if that is `present`; see
+    /// [`JoinLeaderCoordinator::reshard_from`](super::JoinLeaderCoordinator::reshard_from).
+    pub fn reshard_from(mut self, present: u32) -> Self {
+        self.count.replaces = Some(present);
+        self
+    }
+
+    /// Neither checks nor records the number of shards, for a log, whose settings have it.
+    #[doc(hidden)]
+    pub fn without_recorded_count(mut self) -> Self {
+        self.records_count = false;
         self
     }
 
@@ -119,27 +134,29 @@ impl IntoFuture for JoinLeaseCoordinator {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let Self { store, node, count, ttl, metadata, takes_share, removal, parks } = self;
+            let Self { store, node, count, records_count, ttl, metadata, takes_share, removal, parks } = self;
             check_count(count)?;
             let leases = Leases::connect(store.clone(), node.clone()).await?;
             crate::outdated::check_cluster(&store, "_locks/shard-0").await?;
             let role = if takes_share { Role::Follower } else { Role::Observer };
-            let settings = Settings::lease(count);
+            let settings = Settings::lease(count.shards);
             let join =
                 Members::join(store.clone(), node).ttl(ttl).role(role).metadata(settings.add_to(metadata));
             let members = Members::connect(store.clone()).await?;
             let members = if removal == Removal::Never { members } else { members.removing_dead() };
-            let member = settings.join(members, join.renewal_thread(leases.renewal_thread())).await?;
+            let join = join.renewal_thread(leases.renewal_thread());
+            let (member, former_counts) =
+                settings.join(members, join, records_count.then_some(count)).await?;
             remove_map(&store).await?;
             let parks = parks && takes_share;
             let signal = if parks { Signal::disabled(&leases, ttl) } else { Signal::start(&leases, ttl)? };
-            let balancer = Arc::new(Balancer::new(leases, count, ttl, member, signal, parks));
+            let balancer = Arc::new(Balancer::new(leases, count.shards, ttl, member, signal, parks));
             if takes_share {
                 balancer.signal.notify();
                 let task = rounds::run(Arc::downgrade(&balancer), removal);
                 balancer.leases.in_background(Box::pin(task))?;
             }
-            Ok(LeaseCoordinator { balancer })
+            Ok(LeaseCoordinator { balancer, former_counts })
         })
     }
 }
@@ -177,6 +194,7 @@ impl IntoFuture for JoinLeaseCoordinator {
 #[derive(Clone)]
 pub struct LeaseCoordinator {
     balancer: Arc<Balancer>,
+    former_counts: Vec<u32>,
 }
 
 impl LeaseCoordinator {
@@ -187,6 +205,8 @@ impl LeaseCoordinator {
     ///   65,536.
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if a running node uses another
     ///   coordinator or count. If such a node has crashed, joining waits for its time to live.
+    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the store has recorded
+    ///   another count; see [`reshard_from`](JoinLeaseCoordinator::reshard_from).
     /// - The errors of [`Leases::connect`].
     pub fn join(store: Store, node: Node, count: u32) -> JoinLeaseCoordinator {
         let ttl = Ttl::new(Duration::from_secs(30)).unwrap_or_default();
@@ -194,7 +214,8 @@ impl LeaseCoordinator {
         JoinLeaseCoordinator {
             store,
             node,
-            count,
+            count: Count { shards: count, replaces: None },
+            records_count: true,
             ttl,
             metadata,
             takes_share: true,
@@ -252,6 +273,10 @@ impl ShardCoordinator for LeaseCoordinator {
 
     fn count(&self) -> u32 {
         self.balancer.count
+    }
+
+    fn former_counts(&self) -> &[u32] {
+        &self.former_counts
     }
 
     async fn next_event(&self) -> Option<ShardEvent> {

@@ -1,10 +1,12 @@
 //! A service on top of a coordinator: routes keys to their owners, and serves the local shards.
 
+mod call;
 mod hooks;
 mod load_queue;
 mod local;
 mod ownership;
 mod start;
+mod status;
 mod table;
 mod task;
 
@@ -13,11 +15,13 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
+pub use call::Forwarded;
 use futures_util::FutureExt;
 use leasehold_core::{Error, ErrorKind, Result, Store};
 use load_queue::LoadQueue;
 pub use local::LocalShard;
 pub use start::StartShardRouter;
+pub use status::RouterStatus;
 pub use table::Route;
 use table::Table;
 use task::Leave;
@@ -28,9 +32,10 @@ use crate::{Wait, call::within};
 
 /// Routes keys to the owners of their shards, and serves the shards of this node.
 ///
-/// The router reads all events of its coordinator. It [loads](StartShardRouter::load) a state `S`
-/// for each shard that it gains, which requests reach through their [`LocalShard`]. Before it
-/// releases a shard, it [waits](StartShardRouter#handover) for these requests.
+/// The router reads all events of its coordinator. [`call`](Self::call) brings a request to the
+/// owner of its key, whose [`LocalShard`] has the [cells](LocalShard::cell) of the shard, and any
+/// other state `S` that the router has [loaded](StartShardRouter::load). Before it releases a
+/// shard, it [waits](StartShardRouter#handover) for these requests.
 ///
 /// Clones share one background task. Dropping the last clone ends it and releases the shards
 /// without waiting for requests, so call [`shutdown`](Self::shutdown) first.
@@ -116,6 +121,11 @@ impl<S> ShardRouter<S> {
             Wait::Forever => Some(route.await),
         };
         routed.unwrap_or_else(|| Err(self.table.borrow().timed_out(shard)))
+    }
+
+    /// Returns the state of each shard, from memory.
+    pub fn status(&self) -> RouterStatus {
+        RouterStatus::of(&self.table.borrow(), self.coordinator.count())
     }
 
     /// Leaves the cluster, waits for the running requests, and releases all shards.

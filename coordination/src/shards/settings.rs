@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::OptionFuture;
 use leasehold_core::{Error, Result};
 
+use super::counts::{CheckedCount, Count};
 use crate::membership::{Join, Member, MemberState, MemberView, Members, NodeMetadata};
 
 /// The member label that contains the settings.
@@ -27,21 +29,34 @@ impl Settings {
         metadata.label(LABEL, &*self.0)
     }
 
-    /// Joins the cluster. The metadata of `join` must contain the settings.
+    /// Joins the cluster, and returns the former numbers of shards, too. The metadata of `join`
+    /// must contain the settings. Without `count`, the number is neither checked nor recorded.
     ///
     /// # Errors
-    /// `InvalidInput` if a running node has other settings.
-    pub(super) async fn join(&self, members: Members, join: Join) -> Result<Member> {
+    /// `InvalidInput` if a running node has other settings, or the store has another number.
+    pub(super) async fn join(
+        &self,
+        members: Members,
+        join: Join,
+        count: Option<Count>,
+    ) -> Result<(Member, Vec<u32>)> {
         // A node that is refused here has not caused any shard to move.
         self.check(&members).await?;
+        let count = OptionFuture::from(count.map(|count| count.check(members.store()))).await.transpose()?;
         let member = join.members(members.clone()).await?;
-        // Of two nodes that join at the same time, at least one sees the other now.
-        if let Err(error) = self.check(&members).await {
-            // If this fails, the others find the node dead after its time to live.
-            let _ = member.leave().await;
-            return Err(error);
+        let confirm = async {
+            // Of two nodes that join at the same time, at least one sees the other now.
+            self.check(&members).await?;
+            OptionFuture::from(count.map(CheckedCount::record)).await.transpose()
+        };
+        match confirm.await {
+            Ok(former_counts) => Ok((member, former_counts.unwrap_or_default())),
+            Err(error) => {
+                // If this fails, the others find the node dead after its time to live.
+                let _ = member.leave().await;
+                Err(error)
+            }
         }
-        Ok(member)
     }
 
     /// Waits until all members with other settings are dead. Fails if one sends a heartbeat.

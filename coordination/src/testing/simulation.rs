@@ -17,6 +17,7 @@
 //! `LEASEHOLD_EFFORT=full` runs ten times the default.
 
 mod barriers;
+mod cells;
 mod elections;
 mod exclusion;
 mod executor;

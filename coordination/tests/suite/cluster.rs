@@ -60,7 +60,7 @@ pub(crate) struct Bucket {
     loses_signals: bool,
     is_full: Arc<AtomicBool>,
     /// The time for which each get or put occupies the server.
-    service_time: Duration,
+    service_time: Arc<Mutex<Duration>>,
     busy_until: Arc<Mutex<Option<Instant>>>,
     paused_until: Arc<Mutex<Option<Instant>>>,
     /// The number of connections, which is the seed of the last one.
@@ -80,7 +80,13 @@ impl Bucket {
 
     /// Creates a store that serves 250 requests in a second.
     pub(crate) fn small() -> Self {
-        Self { service_time: Duration::from_millis(4), ..Self::default() }
+        let bucket = Self::default();
+        bucket.set_service_time(Duration::from_millis(4));
+        bucket
+    }
+
+    pub(crate) fn set_service_time(&self, time: Duration) {
+        *self.service_time.lock() = time;
     }
 
     /// Sets whether all puts fail.
@@ -98,9 +104,10 @@ impl Bucket {
         if let Some(end) = paused_until {
             sleep_until(end).await;
         }
-        if !self.service_time.is_zero() {
+        let service_time = *self.service_time.lock();
+        if !service_time.is_zero() {
             let now = Instant::now();
-            let end = self.busy_until.lock().unwrap_or(now).max(now) + self.service_time;
+            let end = self.busy_until.lock().unwrap_or(now).max(now) + service_time;
             *self.busy_until.lock() = Some(end);
             let longest_wait = self.requests.lock().longest_wait.max(end - now);
             self.requests.lock().longest_wait = longest_wait;

@@ -3,6 +3,7 @@
 
 mod ages;
 mod barriers;
+mod cells;
 mod change_notifications;
 mod cluster;
 mod contention;
@@ -24,7 +25,10 @@ mod preflight;
 mod renewal;
 mod service;
 mod sessions;
+mod shard_calls;
+mod shard_cells;
 mod shard_hooks;
+mod shard_loads;
 mod shard_outages;
 mod shard_progress;
 mod shard_router;

@@ -9,7 +9,7 @@ use leasehold_coordination::{
         LeaderCoordinator, LeaseCoordinator, LocalShard, Route, ShardId, ShardRouter, StartShardRouter,
     },
 };
-use leasehold_core::Store;
+use leasehold_core::{Result, Store};
 use leasehold_layers::FaultInjection;
 use parking_lot::Mutex;
 use tokio::time::sleep;
@@ -36,20 +36,30 @@ impl Service {
 
     /// Lets a node join, and returns its router without hooks.
     pub(crate) async fn join(&self, name: &str) -> (StartShardRouter, FaultInjection) {
+        self.try_join(name, self.shards, self.shards).await.unwrap()
+    }
+
+    /// Works like `join` with another number of shards, which may replace `present`.
+    pub(crate) async fn try_join(
+        &self,
+        name: &str,
+        shards: u32,
+        present: u32,
+    ) -> Result<(StartShardRouter, FaultInjection)> {
         let (store, network) = self.bucket.connect(&self.clock);
         let (node, metadata) =
             (Node::new(name).unwrap(), NodeMetadata::default().address(format!("{name}:80")));
         let start = match self.kind {
             Kind::Lease => {
-                let join = LeaseCoordinator::join(store.clone(), node, self.shards).metadata(metadata);
-                ShardRouter::start(join.remove_dead_nodes().await.unwrap(), store)
+                let join = LeaseCoordinator::join(store.clone(), node, shards).metadata(metadata);
+                ShardRouter::start(join.reshard_from(present).remove_dead_nodes().await?, store)
             }
             Kind::Leader => {
-                let join = LeaderCoordinator::join(store.clone(), node, self.shards).metadata(metadata);
-                ShardRouter::start(join.remove_dead_nodes().await.unwrap(), store)
+                let join = LeaderCoordinator::join(store.clone(), node, shards).metadata(metadata);
+                ShardRouter::start(join.reshard_from(present).remove_dead_nodes().await?, store)
             }
         };
-        (start, network)
+        Ok((start, network))
     }
 
     /// Starts a node whose `save` takes a second, and then writes the key `saved/SHARD`.

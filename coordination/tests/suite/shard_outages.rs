@@ -151,6 +151,22 @@ async fn routes_follow_a_shutdown_on_a_small_server() {
     assert_agree(&others).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn routes_follow_a_shutdown_after_a_slow_period() {
+    let service = Service::new(Kind::Lease, 256, Bucket::default());
+    let mut nodes = start_all(&service).await;
+    // After this change, each node reads all leases on the slow store.
+    service.bucket.set_service_time(SECOND / 100);
+    nodes.push(service.start("f").await);
+    sleep(20 * SECOND).await;
+    service.bucket.set_service_time(Duration::ZERO);
+    let (old, _) = nodes.remove(0);
+    let others = routers(&nodes);
+    let (lag, stopped) = tokio::join!(longest_lag(&others, 70 * SECOND), old.shutdown());
+    stopped.unwrap();
+    assert!(lag <= 4 * SECOND, "{lag:?}");
+}
+
 /// Returns the longest part of `time` in which a shard had one owner, and a router did not know it.
 async fn longest_lag(routers: &[&ShardRouter], time: Duration) -> Duration {
     let keys = keys(routers[0].coordinator().count());

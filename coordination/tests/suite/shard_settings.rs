@@ -23,10 +23,16 @@ const CHANGES: [(Settings, Settings); 5] = [
 ];
 
 async fn join(store: &Store, name: &str, settings: Settings, ttl: &str) -> Result<Box<dyn ShardCoordinator>> {
+    // The changes are between 4 and 8 shards.
+    let present = if settings.1 == 4 { 8 } else { 4 };
     let (store, node, ttl) = (store.clone(), Node::new(name)?, ttl.parse()?);
     Ok(match settings {
-        (true, count) => Box::new(LeaderCoordinator::join(store, node, count).ttl(ttl).await?),
-        (false, count) => Box::new(LeaseCoordinator::join(store, node, count).ttl(ttl).await?),
+        (true, count) => {
+            Box::new(LeaderCoordinator::join(store, node, count).reshard_from(present).ttl(ttl).await?)
+        }
+        (false, count) => {
+            Box::new(LeaseCoordinator::join(store, node, count).reshard_from(present).ttl(ttl).await?)
+        }
     })
 }
 

@@ -1,6 +1,6 @@
 //! Decides which keys are saved, and how each is restored.
 
-use leasehold_coordination::SequenceRecord;
+use leasehold_coordination::{SequenceRecord, records::SHARD_COUNTS};
 use leasehold_core::{
     Error, Key, Result, Store,
     safety::{Frame, InternalFolder, Origin, SNAPSHOT_HISTORY},
@@ -74,6 +74,7 @@ impl KeyKind {
         let Some(namespace) = SequenceRecord::namespace_of(key) else { return Self::Value };
         match &key[namespace.len()..] {
             CLUSTER_ID => Self::ClusterId,
+            SHARD_COUNTS => Self::Value,
             record if record.starts_with(LOCATIONS) => Self::Location,
             _ if let Some(sequence) = SequenceRecord::at(key) => Self::Sequence(sequence),
             _ if namespace.is_empty() || InternalFolder::of(namespace).is_some() => Self::Excluded,

@@ -1,4 +1,4 @@
-//! The shards that two routers of 0.1.3 have left. Each value has the visits of a shard's keys.
+//! The shards that routers have left. Each value of 0.1.3 has the visits of a shard's keys.
 
 use std::{collections::BTreeMap, sync::Mutex};
 
@@ -6,8 +6,10 @@ use leasehold::{
     Store,
     coordination::{
         Node, Wait,
-        shards::{LeaderCoordinator, LeaseCoordinator, Route, ShardRouter},
+        shards::{LeaderCoordinator, LeaseCoordinator, Route, ShardId, ShardRouter},
     },
+    memory::Memory,
+    snapshots::SnapshotRepository,
 };
 
 use super::sample::{Sample, TIMEOUT};
@@ -47,5 +49,30 @@ async fn routers_continue_the_counts_of_their_shards() {
             }
             router.shutdown().await.unwrap();
         }
+    }
+}
+
+#[tokio::test]
+async fn cell_passes_to_its_new_shard_after_a_restore() {
+    let [source, repository, restored] = [(); 3].map(|()| Store::new(Memory::new()));
+    let former = ShardId::of("ada", 8);
+    assert_ne!(former, ShardId::of("ada", 16));
+    for namespace in ["", "service/"] {
+        let counts = include_str!("../../samples/0.2.0/shard-counts.json");
+        source.put(format!("{namespace}_cluster/shard-counts"), counts).await.unwrap();
+        let cell =
+            format!("leasehold-fenced/1 lease=shard-{former} token=9 sequence=1 op=a recent= state=value\n3");
+        source.put(format!("{namespace}ada"), cell).await.unwrap();
+    }
+    let repository = SnapshotRepository::new(repository).unwrap();
+    repository.restore(&repository.create(&source).await.unwrap(), &restored).await.unwrap();
+    for store in [restored.clone(), restored.namespace("service").unwrap()] {
+        let join = |count| LeaderCoordinator::join(store.clone(), Node::new("a").unwrap(), count);
+        assert!(join(8).await.unwrap_err().message().contains("has 16 shards"));
+        let router = ShardRouter::start(join(16).await.unwrap(), store).await;
+        let Ok(Route::Local(shard)) = router.route("ada", Wait::For(TIMEOUT)).await else {
+            panic!("no owner")
+        };
+        assert_eq!(shard.cell::<u64>("ada").unwrap().update(|visits| *visits).await.unwrap(), 3);
     }
 }

@@ -161,5 +161,6 @@ async fn join_generation(options: &Join, generation: Generation) -> Result<Lease
     let Join { log, group, node, ttl, .. } = options;
     let namespace = log.store().namespace(group_namespace(log, generation.number, group))?;
     let join = || LeaseCoordinator::join(namespace.clone(), node.clone(), generation.partitions);
-    retry(log.store(), || join().ttl(*ttl).remove_dead_nodes_at_once().parking()).await
+    retry(log.store(), || join().ttl(*ttl).without_recorded_count().remove_dead_nodes_at_once().parking())
+        .await
 }

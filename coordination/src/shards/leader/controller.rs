@@ -21,11 +21,9 @@ use crate::{
     locks::session::{self, ExpiredSession},
     membership::{MemberState, MembershipView, Remover, Role},
     records::leader_key,
-    shards::{
-        MAX_CONCURRENT_REQUESTS, candidate::Candidate, failures::Failures, map::ShardMap, planner::plan,
-        shard::ShardId,
-    },
+    shards::{candidate::Candidate, failures::Failures, map::ShardMap, planner::plan, shard::ShardId},
     watch::ChangeWaiter,
+    window::MAX_CONCURRENT_REQUESTS,
 };
 
 /// The unreliability above which a node gets no new shards.

@@ -22,6 +22,7 @@ use crate::{
     shards::{
         assignments::{Assignments, ShardOwner},
         coordinator::{ShardCoordinator, already_owned, check_count, check_shard},
+        counts::Count,
         events::{EventQueue, ShardEvent},
         guard::{ShardGuard, guard_gauge},
         map::ShardMap,
@@ -41,7 +42,7 @@ use crate::{
 pub struct JoinLeaderCoordinator {
     store: Store,
     node: Node,
-    count: u32,
+    count: Count,
     ttl: Ttl,
     role: Role,
     metadata: NodeMetadata,
@@ -82,6 +83,16 @@ impl JoinLeaderCoordinator {
         self
     }
 
+    /// Allows this node to replace the number of shards of the cluster, if that is `present`.
+    ///
+    /// All nodes with that number must have stopped. Most keys then have another shard.
+    /// [Cells](crate::shards::LocalShard::cell) follow them, but other data does not. After the
+    /// change, this setting has no effect.
+    pub fn reshard_from(mut self, present: u32) -> Self {
+        self.count.replaces = Some(present);
+        self
+    }
+
     /// Joins as an observer, which owns no shards and never becomes the leader. It can send
     /// requests.
     pub fn observer(mut self) -> Self {
@@ -102,19 +113,20 @@ impl IntoFuture for JoinLeaderCoordinator {
             crate::outdated::check_cluster(&store, "_cluster/elections/shards/leader").await?;
             let session = Arc::new(Session::open(&leases, ttl).await?);
             let owner = owner_name(&node, &session.id)?;
-            let settings = Settings::leader(count);
+            let settings = Settings::leader(count.shards);
             let metadata = settings.add_to(metadata);
             let published = metadata.clone().label(OWNER_LABEL, owner.as_str());
             let join = Members::join(store.clone(), node).ttl(ttl).role(role).metadata(published);
             let members = Members::connect(store).await?;
             let members = if removal == Removal::Never { members } else { members.removing_dead() };
-            let member = settings.join(members, join.renewal_thread(leases.renewal_thread())).await?;
+            let join = join.renewal_thread(leases.renewal_thread());
+            let (member, former_counts) = settings.join(members, join, Some(count)).await?;
             let node = Arc::new(ShardNode {
                 signal: Signal::start(&leases, ttl)?,
                 gauge: guard_gauge(&leases),
                 elections: Elections::beside(&leases),
                 leases,
-                count,
+                count: count.shards,
                 ttl,
                 options,
                 removal,
@@ -137,7 +149,7 @@ impl IntoFuture for JoinLeaderCoordinator {
                 node.signal.notify();
                 node.leases.in_background(Box::pin(controller::run(weak, node.controller.subscribe())))?;
             }
-            Ok(LeaderCoordinator { node })
+            Ok(LeaderCoordinator { node, former_counts })
         })
     }
 }
@@ -175,6 +187,7 @@ impl IntoFuture for JoinLeaderCoordinator {
 #[derive(Clone)]
 pub struct LeaderCoordinator {
     node: Arc<ShardNode>,
+    former_counts: Vec<u32>,
 }
 
 impl LeaderCoordinator {
@@ -187,12 +200,14 @@ impl LeaderCoordinator {
     ///   65,536, or if the name of the node is longer than 95 bytes.
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if a running node uses another
     ///   coordinator or count. If such a node has crashed, joining waits for its time to live.
+    /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the store has recorded
+    ///   another count; see [`reshard_from`](JoinLeaderCoordinator::reshard_from).
     /// - The errors of [`Leases::connect`].
     pub fn join(store: Store, node: Node, count: u32) -> JoinLeaderCoordinator {
         JoinLeaderCoordinator {
             store,
             node,
-            count,
+            count: Count { shards: count, replaces: None },
             ttl: Ttl::default(),
             role: Role::Follower,
             metadata: NodeMetadata::default(),
@@ -266,6 +281,10 @@ impl ShardCoordinator for LeaderCoordinator {
 
     fn count(&self) -> u32 {
         self.node.count
+    }
+
+    fn former_counts(&self) -> &[u32] {
+        &self.former_counts
     }
 
     async fn next_event(&self) -> Option<ShardEvent> {

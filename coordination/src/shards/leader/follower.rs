@@ -163,7 +163,7 @@ impl ShardNode {
         for (shard, epoch, validity, revocation) in assigned {
             let release = Box::new(ShardRelease { node: Arc::downgrade(self), shard, epoch });
             let (token, gauge) = (Token::new(epoch), self.gauge.clone());
-            let guard = ShardGuard::new(shard, token, validity, self.ttl.poll(), revocation, gauge, release);
+            let guard = ShardGuard::new(shard, token, validity, self.ttl, revocation, gauge, release);
             match self.waiting.lock().remove(&shard) {
                 Some(caller) => {
                     // If the caller no longer waits, deliver the shard as an event.

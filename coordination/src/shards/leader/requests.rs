@@ -12,8 +12,9 @@ use crate::{
     call::{listed, remove, retry_transient},
     cas_record::{CasRecord, State, Transition},
     node::check_name,
-    shards::{MAX_CONCURRENT_REQUESTS, shard::ShardId},
+    shards::shard::ShardId,
     watch::DeadlineWaiter,
+    window::MAX_CONCURRENT_REQUESTS,
 };
 
 /// The key prefix of all requests.

@@ -27,7 +27,7 @@ impl Balancer {
         let (revoked, is_busy) = self.insert(shard, &lease, is_requested);
         let (token, validity, balancer) = (lease.token(), lease.validity().clone(), Arc::downgrade(self));
         let release = Box::new(LeaseRelease { lease: Some(lease), shard, token, is_busy, balancer });
-        ShardGuard::new(shard, token, validity, self.ttl.poll(), revoked, self.gauge.clone(), release)
+        ShardGuard::new(shard, token, validity, self.ttl, revoked, self.gauge.clone(), release)
     }
 }
 

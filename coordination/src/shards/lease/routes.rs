@@ -12,7 +12,7 @@ use futures_util::{StreamExt, stream};
 use leasehold_core::BoxStream;
 use tokio::sync::watch;
 
-use super::{balancer::Balancer, window::Window};
+use super::balancer::Balancer;
 use crate::{
     LeaseState, LeaseView, Node,
     membership::{MemberState, MemberView},
@@ -21,6 +21,7 @@ use crate::{
         routes::{Peer, Routes},
         shard::ShardId,
     },
+    window::Window,
 };
 
 /// The longest time between two reads of all leases, for each shard. These reads find the changes
@@ -32,6 +33,9 @@ const POLLED_TTLS: u32 = 3;
 
 /// The time of a response above which the store had an outage, and is not only busy.
 const MAX_RESPONSE_TIME: Duration = Duration::from_secs(3);
+
+/// The longest pause after a slow read. The store can be fast again right afterwards.
+const MAX_PAUSE: Duration = Duration::from_secs(3);
 
 /// Returns the routes, and again after each change.
 pub(super) fn follow(balancer: &Balancer) -> BoxStream<'_, Routes> {
@@ -153,8 +157,8 @@ impl Table<'_> {
         // it.
         if reads.iter().all(|(.., time)| *time < MAX_RESPONSE_TIME) {
             match is_scan {
-                true => self.no_scan_until = now + now.saturating_sub(start) * 2,
-                false => self.no_read_until = now + now.saturating_sub(start) * 3,
+                true => self.no_scan_until = now + (now.saturating_sub(start) * 2).min(MAX_PAUSE),
+                false => self.no_read_until = now + (now.saturating_sub(start) * 3).min(MAX_PAUSE),
             }
         }
         self.failed.clear();

@@ -9,19 +9,19 @@ use std::{
 
 use leasehold_core::{Error, Result};
 
-use super::{balancer::Balancer, parking, window::Window};
+use super::{balancer::Balancer, parking};
 use crate::{
     Node, NodeName,
     lease::Availability,
     membership::MemberView,
     shards::{
-        MAX_CONCURRENT_REQUESTS,
         events::ShardEvent,
         guard::lease_name,
         quota::{NodeWeight, quotas},
         rendezvous::WeightedNode,
         shard::ShardId,
     },
+    window::{MAX_CONCURRENT_REQUESTS, Window},
 };
 
 /// The attempt of a node to reach its share, for one list of the members.

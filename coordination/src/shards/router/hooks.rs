@@ -6,6 +6,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use leasehold_core::{Error, ErrorKind, Result};
 
 use super::local::LocalShard;
+use crate::fenced::DEFAULT_MAX_CELL_BYTES;
 
 /// A function that receives a shard with the state `S`, and returns a `T`.
 pub(super) struct Hook<S, T>(Box<dyn Fn(LocalShard<S>) -> BoxFuture<'static, Result<T>> + Send + Sync>);
@@ -45,6 +46,7 @@ pub(super) struct Hooks<S> {
 /// The settings of a router.
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
+    pub(super) max_cell_bytes: usize,
     pub(super) max_loads: usize,
     pub(super) slow_load: Duration,
     pub(super) max_backoff: Duration,
@@ -55,6 +57,7 @@ pub(super) struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
+            max_cell_bytes: DEFAULT_MAX_CELL_BYTES,
             max_loads: 16,
             slow_load: Duration::from_secs(30),
             max_backoff: Duration::from_secs(30),

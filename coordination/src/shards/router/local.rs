@@ -2,9 +2,10 @@
 
 use std::{fmt, sync::Arc};
 
+use leasehold_core::{IntoKey, Result};
 use tokio::sync::watch;
 
-use crate::{FencedStore, Token, shards::shard::ShardId};
+use crate::{Cell, FencedStore, Token, shards::shard::ShardId};
 
 /// A shard that this node owns, with the state `S` of this ownership.
 ///
@@ -41,6 +42,17 @@ impl<S> LocalShard<S> {
     /// keys of one shard, keep them in a [namespace](FencedStore::namespace) with its number.
     pub fn store(&self) -> &FencedStore {
         &self.store
+    }
+
+    /// Returns the [`Cell`] whose name is the key by which its requests are routed.
+    ///
+    /// For several cells with one name, call `cell` on namespaces of the [`store`](Self::store). A
+    /// cell does not count as a running request, so keep this shard while you use it.
+    ///
+    /// # Errors
+    /// Those of [`FencedStore::cell`], which refuses a name of another shard.
+    pub fn cell<T>(&self, name: impl IntoKey) -> Result<Cell<T>> {
+        self.store.cell(name)
     }
 
     /// Returns whether this node owns the shard at this moment; see

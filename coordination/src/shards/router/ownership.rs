@@ -2,7 +2,7 @@
 
 use std::{future::pending, pin::pin, sync::Arc, time::Duration};
 
-use leasehold_core::{Backoff, Clock, Result, Store, metrics::Gauge};
+use leasehold_core::{Backoff, Clock, Error, Result, Store, metrics::Gauge};
 use tokio::sync::watch;
 use tracing::warn;
 
@@ -15,8 +15,12 @@ use super::{
 use crate::{
     FencedStore,
     call::within,
-    fenced::VersionCache,
-    shards::{guard::ShardGuard, shard::ShardId},
+    fenced::{CellCache, VersionCache},
+    shards::{
+        guard::{ShardGuard, lease_name},
+        shard::ShardId,
+    },
+    window::SharedWindow,
 };
 
 /// The pause after the first failure of a load. It doubles with each further one.
@@ -29,6 +33,11 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 pub(super) struct Service<S> {
     pub(super) store: Store,
     pub(super) versions: VersionCache,
+    pub(super) cells: Arc<CellCache>,
+    /// The number of shards, and the former ones.
+    pub(super) counts: (u32, Arc<[u32]>),
+    /// Limits the reads of all loads.
+    pub(super) window: SharedWindow,
     pub(super) hooks: Hooks<S>,
     pub(super) limits: Limits,
     pub(super) loads: Arc<LoadQueue>,
@@ -38,14 +47,28 @@ pub(super) struct Service<S> {
 
 impl<S> Service<S> {
     /// Accepts requests for a shard until it is revoked or lost, and then releases it.
-    pub(super) async fn serve(&self, guard: ShardGuard) {
-        let (id, revoke) = (guard.shard(), watch::Sender::new(false));
+    pub(super) async fn serve(&self, mut guard: ShardGuard) {
+        let (id, revoke, (count, former)) = (guard.shard(), watch::Sender::new(false), self.counts.clone());
+        guard.share_cells(self.cells.clone());
         let store = guard.fenced(self.store.clone()).with_cache(self.versions.clone());
+        let store = store.with_placement(move |name| former_leases(name, id, count, &former));
         Ownership { service: self, guard: &guard, id, store, revoke }.run().await;
         if let Err(error) = guard.release().await {
             tracing::debug!(shard = id.get(), %error, "the shard is free after its time to live");
         }
     }
+}
+
+/// Returns the leases of the other shards that the cell `name` had under the `former` numbers.
+fn former_leases(name: &str, shard: ShardId, count: u32, former: &[u32]) -> Result<Vec<String>> {
+    let owner = ShardId::of(name, count);
+    if owner != shard {
+        return Err(Error::invalid_input(format!(
+            "the cell belongs to shard {owner}, not to shard {shard}; route the request by the name of the cell"
+        )));
+    }
+    let shards = former.iter().map(|count| ShardId::of(name, *count));
+    Ok(shards.filter(|former| *former != shard).map(lease_name).collect())
 }
 
 struct Ownership<'a, S> {
@@ -104,8 +127,11 @@ impl<S> Ownership<'_, S> {
 
     /// Calls the load of the program. Drops `permit` when the load ends, or has become slow.
     async fn attempt(&self, permit: impl Sized) -> Result<S> {
-        let Service { hooks, limits, .. } = self.service;
-        let mut load = pin!(hooks.load.call(self.local(Arc::new(()))));
+        let Service { hooks, limits, window, .. } = self.service;
+        // The state can keep the store, whose limit ends with this call.
+        let window = Arc::new(window.clone());
+        let shard = LocalShard { store: self.store.clone().with_window(&window), ..self.local(Arc::new(())) };
+        let mut load = pin!(hooks.load.call(shard));
         if let Some(result) = within(self.clock(), limits.slow_load, &mut load).await {
             return result;
         }

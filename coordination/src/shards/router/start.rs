@@ -12,10 +12,15 @@ use super::{
     load_queue::LoadQueue,
     local::LocalShard,
     ownership::Service,
+    status::StatusGauges,
     table::Table,
     task::{self, Leave},
 };
-use crate::{fenced::VersionCache, shards::coordinator::ShardCoordinator};
+use crate::{
+    fenced::{CellCache, VersionCache},
+    shards::coordinator::ShardCoordinator,
+    window::SharedWindow,
+};
 
 /// A request to start a router, created by [`ShardRouter::start`]. Await it to get the router.
 ///
@@ -86,10 +91,21 @@ impl<S> StartShardRouter<S> {
         self
     }
 
+    /// Limits the memory of the [cells](LocalShard::cell) of all shards. The default is 256 MiB.
+    ///
+    /// Beyond it, the cells that were used least recently are evicted. Three quarters are for JSON,
+    /// with 1 KiB more for each cell. The rest is for the parsed values that were used last, each
+    /// of which counts as eight times its JSON.
+    pub fn max_cell_bytes(mut self, max_bytes: usize) -> Self {
+        self.limits.max_cell_bytes = max_bytes;
+        self
+    }
+
     /// Limits the loads that run at a time, to at least 1. The default is 16.
     ///
-    /// Too many loads delay the renewals on a small server, until all shards expire. Shards with
-    /// waiting requests are loaded first.
+    /// Shards with waiting requests are loaded first. Together, the loads send 8 to 128 reads at a
+    /// time through their fenced stores, as fast as the store responds. More would delay the
+    /// renewals on a small server, until all shards expire.
     pub fn max_loads(mut self, max_loads: usize) -> Self {
         self.limits.max_loads = max_loads;
         self
@@ -138,6 +154,9 @@ impl<S: Send + Sync + 'static> IntoFuture for StartShardRouter<S> {
             let service = Service {
                 store: store.clone(),
                 versions: VersionCache::default(),
+                cells: CellCache::new(limits.max_cell_bytes),
+                counts: (coordinator.count(), coordinator.former_counts().into()),
+                window: SharedWindow::new(),
                 hooks,
                 limits,
                 loads: loads.clone(),
@@ -145,7 +164,7 @@ impl<S: Send + Sync + 'static> IntoFuture for StartShardRouter<S> {
                 stuck_shards: metric!(Gauge, "leasehold_shards_stuck", "node" => node.clone(), "store" => name.clone()),
             };
             let leave = Leave::new(coordinator.clone());
-            task::start(coordinator.clone(), service, leave.clone());
+            task::start(coordinator.clone(), service, leave.clone(), StatusGauges::new(&node, &name));
             ShardRouter { coordinator, store, table, loads, leave }
         })
     }

@@ -13,7 +13,11 @@ use futures_util::{
 use leasehold_core::Result;
 use tokio::sync::{oneshot, watch};
 
-use super::{ownership::Service, table::Table};
+use super::{
+    ownership::Service,
+    status::{RouterStatus, StatusGauges},
+    table::Table,
+};
 use crate::shards::{coordinator::ShardCoordinator, events::ShardEvent};
 
 /// The call of [`ShardCoordinator::leave`], which loses its work if it is dropped halfway.
@@ -43,6 +47,7 @@ pub(super) fn start<S: Send + Sync + 'static>(
     coordinator: Arc<dyn ShardCoordinator>,
     service: Service<S>,
     leave: Leave,
+    gauges: StatusGauges,
 ) {
     spawn(&Arc::new(service), async move |service| {
         let follow_routes = async {
@@ -58,11 +63,13 @@ pub(super) fn start<S: Send + Sync + 'static>(
             let _ = leave.result.clone().await;
             pending().await
         };
+        let status = || RouterStatus::of(&service.table.borrow(), coordinator.count());
         tokio::select! {
             biased;
             () = serve_all(&service, &*coordinator) => {}
             () = continue_leave => {}
             () = follow_routes => {}
+            () = gauges.follow(&*service.store.environment().clock, status) => {}
         }
         if *leave.has_started.borrow() {
             let _ = leave.result.await;

@@ -19,6 +19,9 @@ use super::{
 /// The key prefix of the data that workloads write through a fenced store.
 pub(super) const DATA: &str = "data/";
 
+/// The namespace of cells, whose workload checks its own history.
+pub(super) const CELLS: &str = "cells";
+
 /// Keys that only a leader writes, under the token of its term.
 const MAP: &str = "_cluster/shard-map";
 const TOPOLOGY: &str = "_cluster/topology";
@@ -270,6 +273,9 @@ impl Invariants {
         }
         if *precondition == Precondition::None {
             return Err("L3: a record was written without a precondition".into());
+        }
+        if key.starts_with(CELLS) {
+            return Ok(());
         }
         if key == MAP {
             self.check_map(bytes)?;

@@ -1,0 +1,88 @@
+//! The record of the numbers of shards that a cluster has had.
+
+use leasehold_core::{Error, Key, Result, Store};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    cas_record::{CasRecord, State, Transition},
+    records::SHARD_COUNTS,
+};
+
+/// The number of shards with which a node joins, and the one that it may replace.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Count {
+    pub(super) shards: u32,
+    pub(super) replaces: Option<u32>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Counts {
+    /// `None` if no node has recorded its number.
+    present: Option<u32>,
+    former: Vec<u32>,
+}
+
+impl State for Counts {
+    const KIND: &'static str = "shard count";
+
+    fn check(&self) -> Result<(), &'static str> {
+        if self.present.iter().chain(&self.former).any(|count| *count == 0) {
+            return Err("a number of shards is 0");
+        }
+        Ok(())
+    }
+}
+
+impl Counts {
+    /// Makes `count` the present number, and returns the former ones.
+    fn change_to(&mut self, Count { shards, replaces }: Count) -> Result<Transition<Vec<u32>>> {
+        match self.present {
+            Some(present) if present == shards => return Ok(Transition::Keep(self.former.clone())),
+            Some(present) if replaces != Some(present) => {
+                return Err(Error::invalid_input(format!(
+                    "the cluster has {present} shards, and this node {shards}; use {present}, or stop all nodes \
+                     and join with `reshard_from({present})`, which gives most keys another shard"
+                )));
+            }
+            _ => {}
+        }
+        self.former.extend(replaces.filter(|count| !self.former.contains(count)));
+        self.former.retain(|count| *count != shards);
+        self.present = Some(shards);
+        Ok(Transition::Write(self.former.clone()))
+    }
+}
+
+/// The record, after it has accepted the number of a node.
+pub(super) struct CheckedCount(CasRecord<Counts>, Count);
+
+impl Count {
+    /// Refuses a number that may not replace the present one. Writes nothing.
+    pub(super) async fn check(self, store: &Store) -> Result<CheckedCount> {
+        let record = CasRecord::<Counts>::new(store.clone(), Key::new(SHARD_COUNTS)?);
+        let accepted = record.prefetch().await?.change_to(self);
+        accepted.map_err(|error| error.with_operation("join").with_store(store))?;
+        Ok(CheckedCount(record, self))
+    }
+}
+
+impl CheckedCount {
+    /// Records the number, and returns the former ones. No node with another number may run.
+    pub(super) async fn record(self) -> Result<Vec<u32>> {
+        self.0.change(|counts| counts.change_to(self.1)).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cas_record::assert_stored_as;
+
+    #[test]
+    fn counts_format_matches_the_sample() {
+        assert_stored_as(
+            &Counts { present: Some(16), former: vec![4, 8] },
+            r#"{"present":16,"former":[4,8]}"#,
+        );
+    }
+}

@@ -1,0 +1,61 @@
+//! Work for callers that continues if they are cancelled or not polled.
+
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, Shared},
+};
+use leasehold_core::{Error, ErrorKind, Result};
+use tokio::{
+    runtime::{self, Handle},
+    sync::oneshot,
+};
+
+/// A future that runs in the runtime of its first caller, and in the callers of other runtimes.
+#[derive(Clone)]
+pub(crate) struct Task {
+    work: Shared<BoxFuture<'static, ()>>,
+    runtime: Option<runtime::Id>,
+}
+
+impl Task {
+    /// Creates a task for the caller's runtime, if it has one. The caller must [start](Self::start)
+    /// it.
+    pub(crate) fn new(work: BoxFuture<'static, ()>) -> Self {
+        Self { work: work.shared(), runtime: current_runtime() }
+    }
+
+    pub(crate) fn start(&self) {
+        spawn(Box::pin(self.work.clone()));
+    }
+
+    /// Waits for a reply of the task.
+    pub(crate) async fn wait_for<T>(self, mut reply: oneshot::Receiver<Result<T>>) -> Result<T> {
+        // Another runtime can be idle or gone.
+        let needs_help = self.runtime.is_none() || self.runtime != current_runtime();
+        let reply = tokio::select! {
+            biased;
+            reply = &mut reply => reply,
+            () = self.work, if needs_help => reply.await,
+        };
+        reply.unwrap_or_else(|_| Err(panicked().indeterminate()))
+    }
+}
+
+/// Runs `task` in the caller's runtime. Drops it if the caller has none.
+pub(crate) fn spawn(task: BoxFuture<'static, ()>) {
+    // The simulation runs the tasks of its machines itself.
+    #[cfg(test)]
+    let Some(task) = crate::testing::simulation::adopt_user_task(task) else { return };
+    if let Ok(runtime) = Handle::try_current() {
+        runtime.spawn(task);
+    }
+}
+
+/// Returns the error of a call whose work has panicked.
+pub(crate) fn panicked() -> Error {
+    Error::new(ErrorKind::Unexpected, "a function of the program panicked; see its output")
+}
+
+fn current_runtime() -> Option<runtime::Id> {
+    Handle::try_current().ok().map(|runtime| runtime.id())
+}
