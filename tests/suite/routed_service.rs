@@ -1,10 +1,11 @@
-//! Restarts and kills the example `routed_service` on a bucket, while clients count.
+//! Restarts and kills the example `routed_service` on a bucket, while clients write and read.
 
 #![allow(clippy::unwrap_used, reason = "these are tests")]
 
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
+    io,
     process::Stdio,
     time::Duration,
 };
@@ -24,7 +25,7 @@ use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::TcpStream,
     process::{Child, Command},
-    time::{Instant, sleep, timeout},
+    time::{sleep, timeout},
 };
 
 use crate::examples::example_path;
@@ -33,53 +34,63 @@ const SECRET: &str = "a-secret-for-this-test";
 const PAUSE: Duration = Duration::from_millis(200);
 const TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Starts a process, and returns it with its address.
-async fn start(url: &str, flags: &[&str]) -> (Child, String) {
+/// Starts a process, and returns it with its address when it is ready.
+async fn start(url: &str) -> (Child, String) {
     let mut command = Command::new(example_path("routed_service"));
-    command.args([url, "127.0.0.1:0"]).args(flags);
+    command.args([url, "127.0.0.1:0"]);
     command.env("AWS_ACCESS_KEY_ID", "key").env("AWS_SECRET_ACCESS_KEY", SECRET);
     command.env("AWS_EC2_METADATA_DISABLED", "true").env_remove("AWS_SESSION_TOKEN");
     let mut child = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
     let line = BufReader::new(child.stdout.take().unwrap()).lines().next_line().await.unwrap().unwrap();
-    (child, line.strip_prefix("listening on ").unwrap().to_owned())
+    let address = line.strip_prefix("listening on ").unwrap().to_owned();
+    wait_for_readiness(&address, 200).await;
+    (child, address)
 }
 
-/// A client of one key, which checks that no count is lost or repeated.
+/// Returns the status and the body of the response.
+async fn request(address: &str, line: &str, body: &str) -> io::Result<(u16, String)> {
+    let (mut connection, mut response) = (TcpStream::connect(address).await?, String::new());
+    let headers = format!("Host: test\r\nConnection: close\r\nContent-Length: {}", body.len());
+    connection.write_all(format!("{line} HTTP/1.1\r\n{headers}\r\n\r\n{body}").as_bytes()).await?;
+    connection.read_to_string(&mut response).await?;
+    let (head, body) = response.split_once("\r\n\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;
+    Ok((head[9..12].parse().unwrap(), body.to_owned()))
+}
+
+async fn wait_for_readiness(address: &str, status: u16) {
+    while request(address, "GET /ready", "").await.unwrap().0 != status {
+        sleep(PAUSE).await;
+    }
+}
+
+/// A client of one tenant, which checks that its last document is not lost.
 struct Client {
-    key: String,
-    last: u64,
-    /// The requests since the last success that may have been executed.
-    unknown: u64,
-    /// The responses without a count and their times, from nodes that were not asked to stop.
+    tenant: String,
+    written: u64,
     failures: Vec<String>,
 }
 
 impl Client {
-    /// Sends requests to random nodes until one succeeds.
-    async fn count(&mut self, addresses: &RefCell<Vec<String>>) {
+    async fn write_and_read(&mut self, addresses: &RefCell<Vec<String>>) {
+        let last = self.written.to_string();
+        let stored = self.send(addresses, "GET", "").await;
+        assert_eq!(
+            stored,
+            if self.written == 0 { (404, String::new()) } else { (200, last) },
+            "{}",
+            self.tenant
+        );
+        self.written += 1;
+        assert_eq!(self.send(addresses, "PUT", &self.written.to_string()).await.0, 200);
+    }
+
+    /// Sends a request to random nodes until one handles it.
+    async fn send(&mut self, addresses: &RefCell<Vec<String>>, method: &str, body: &str) -> (u16, String) {
         loop {
             let address = fastrand::choice(addresses.borrow().iter()).unwrap().clone();
-            let (mut response, start) = (String::new(), Instant::now());
-            if let Ok(mut connection) = TcpStream::connect(&address).await {
-                let _ = connection.write_all(format!("count {}\n", self.key).as_bytes()).await;
-                let _ = connection.read_to_string(&mut response).await;
-                if let Some(count) = response.strip_prefix("ok ") {
-                    let count = count.trim_end().parse().unwrap();
-                    let expected = self.last + 1..=self.last + 1 + self.unknown;
-                    assert!(expected.contains(&count), "{}: {count} is not in {expected:?}", self.key);
-                    // A request with an unknown outcome can still be executed.
-                    (self.last, self.unknown) = (count, expected.end() - count);
-                    return;
-                }
-                self.unknown += u64::from(response != "unavailable\n");
-            }
-            // A node that stops refuses a request which reaches it after the signal.
-            if response != "unavailable\n" || addresses.borrow().contains(&address) {
-                self.failures.push(format!(
-                    "{} at {address} after {:?}: {response}",
-                    self.key,
-                    start.elapsed()
-                ));
+            match request(&address, &format!("{method} /{}/memo", self.tenant), body).await {
+                Ok(response @ (200 | 404, _)) => return response,
+                failure => self.failures.push(format!("{method} {} at {address}: {failure:?}", self.tenant)),
             }
             sleep(PAUSE).await;
         }
@@ -108,30 +119,34 @@ async fn bucket() -> (ServerHandle, Store, String) {
     (server, Store::new(bucket.await.unwrap()), url)
 }
 
-/// Replaces each of three nodes, during which no request may fail. With `kills`, then kills one.
-async fn restart(flags: &[&str], kills: bool) {
+/// Replaces each of three nodes, during which no request may fail. Then kills one.
+async fn restart_and_kill() {
     let (_server, store, url) = bucket().await;
     let (mut children, addresses): (Vec<_>, Vec<_>) =
-        join_all([(); 3].map(|()| start(&url, flags))).await.into_iter().unzip();
+        join_all([(); 3].map(|()| start(&url))).await.into_iter().unzip();
     let (addresses, has_ended) = (&RefCell::new(addresses), Cell::new(false));
-    let client = |key| Client { key, last: 0, unknown: 0, failures: Vec::new() };
-    let keys =
-        (0..5000).map(|number| format!("user-{number}")).map(|key| (ShardId::of(&key, 256), client(key)));
-    let mut clients: BTreeMap<_, _> = keys.collect();
+    let client = |tenant| Client { tenant, written: 0, failures: Vec::new() };
+    let tenants =
+        (0..5000).map(|number| format!("user-{number}")).map(|name| (ShardId::of(&name, 256), client(name)));
+    let mut clients: BTreeMap<_, _> = tenants.collect();
     assert_eq!(clients.len(), 256);
-    let count_in_each_shard = async |clients: &mut BTreeMap<_, Client>| {
-        stream::iter(clients.values_mut()).for_each_concurrent(16, |client| client.count(addresses)).await;
+    let use_each_shard = async |clients: &mut BTreeMap<_, Client>| {
+        stream::iter(clients.values_mut()).for_each_concurrent(16, |it| it.write_and_read(addresses)).await;
     };
     let operate = async {
         wait_for_owners(&store, addresses).await;
         for child in &mut children {
-            addresses.borrow_mut().remove(0);
             let terminate =
                 Command::new("sh").arg("-c").arg(format!("kill {}", child.id().unwrap())).status();
-            assert!(terminate.await.unwrap().success() && child.wait().await.unwrap().success());
+            assert!(terminate.await.unwrap().success());
+            // As a load balancer does, this sends requests until the node is no longer ready.
+            let stopping = addresses.borrow()[0].clone();
+            wait_for_readiness(&stopping, 503).await;
+            addresses.borrow_mut().remove(0);
+            assert!(child.wait().await.unwrap().success());
             assert_eq!(store.list("_cluster/members/nodes/").await.unwrap().len(), 2);
             let address;
-            (*child, address) = start(&url, flags).await;
+            (*child, address) = start(&url).await;
             addresses.borrow_mut().push(address);
             wait_for_owners(&store, addresses).await;
         }
@@ -139,32 +154,25 @@ async fn restart(flags: &[&str], kills: bool) {
     };
     let load = async {
         while !has_ended.get() {
-            count_in_each_shard(&mut clients).await;
+            use_each_shard(&mut clients).await;
             sleep(PAUSE).await;
         }
     };
     tokio::join!(operate, load);
     assert_eq!(Vec::from_iter(clients.values().flat_map(|client| &client.failures)), [""; 0]);
-    if kills {
-        children[0].kill().await.unwrap();
-    }
-    count_in_each_shard(&mut clients).await;
+    children[0].kill().await.unwrap();
+    use_each_shard(&mut clients).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rolling_restart_and_kill_lose_no_count() {
-    timeout(TIMEOUT, Box::pin(restart(&[], true))).await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rolling_restart_with_leases_fails_no_request() {
-    timeout(TIMEOUT, Box::pin(restart(&["--leases"], false))).await.unwrap();
+async fn rolling_restart_and_kill_lose_no_document() {
+    timeout(TIMEOUT, Box::pin(restart_and_kill())).await.unwrap();
 }
 
 #[tokio::test]
 async fn removed_node_exits_with_an_error() {
     let (_server, store, url) = bucket().await;
-    let (mut child, address) = start(&url, &[]).await;
+    let (mut child, address) = start(&url).await;
     Members::observe(store).await.unwrap().remove(address).await.unwrap();
     assert_eq!(timeout(TIMEOUT, child.wait()).await.unwrap().unwrap().code(), Some(1));
 }
