@@ -1,4 +1,4 @@
-//! A bucket with a delay, for the benchmarks of logs and transactions.
+//! A bucket with a delay, for the benchmarks of cells, logs and transactions.
 //!
 //! All contenders use it through the S3 client of Leasehold, so only their algorithms differ.
 
@@ -26,12 +26,17 @@ pub struct Bucket {
 impl Bucket {
     /// Starts a server. The program must call [`serve_if_asked`] first.
     pub async fn start() -> Self {
+        Self::with_delay(DELAY).await
+    }
+
+    /// Works like [`start`](Self::start) with another delay.
+    pub async fn with_delay(delay: Duration) -> Self {
         let server = ServerProcess::start("s3").expect("the server starts");
         let bucket = S3::bucket("bucket").region("us-east-1").endpoint(&server.address);
         // GlassDB needs this, and the server has it.
         let bucket = bucket.conditional_delete(true);
         let direct = Store::new(bucket.access_key("access", "secret").await.expect("the bucket opens"));
-        Self { delayed: direct.clone().layer(Delay.into_layer()), direct, _server: server }
+        Self { delayed: direct.clone().layer(Delay(delay).into_layer()), direct, _server: server }
     }
 }
 
@@ -48,17 +53,17 @@ pub fn serve_if_asked() {
     }
 }
 
-struct Delay;
+struct Delay(Duration);
 
 #[async_trait]
 impl Middleware for Delay {
     async fn head(&self, inner: &dyn StorageAdapter, key: &Key) -> Result<Option<Metadata>> {
-        tokio::time::sleep(DELAY).await;
+        tokio::time::sleep(self.0).await;
         inner.head(key).await
     }
 
     async fn get(&self, inner: &dyn StorageAdapter, key: &Key, options: GetOptions) -> Result<GetResult> {
-        tokio::time::sleep(DELAY).await;
+        tokio::time::sleep(self.0).await;
         inner.get(key, options).await
     }
 
@@ -69,12 +74,12 @@ impl Middleware for Delay {
         body: Body,
         options: PutOptions,
     ) -> Result<Version> {
-        tokio::time::sleep(DELAY).await;
+        tokio::time::sleep(self.0).await;
         inner.put(key, body, options).await
     }
 
     async fn delete(&self, inner: &dyn StorageAdapter, key: &Key, options: DeleteOptions) -> Result<()> {
-        tokio::time::sleep(DELAY).await;
+        tokio::time::sleep(self.0).await;
         inner.delete(key, options).await
     }
 }
