@@ -1,10 +1,13 @@
 //! Work for callers that continues if they are cancelled or not polled.
 
+use std::{future::poll_fn, sync::Arc};
+
 use futures_util::{
     FutureExt,
     future::{BoxFuture, Shared},
 };
 use leasehold_core::{Error, ErrorKind, Result};
+use parking_lot::Mutex;
 use tokio::{
     runtime::{self, Handle},
     sync::oneshot,
@@ -14,6 +17,9 @@ use tokio::{
 #[derive(Clone)]
 pub(crate) struct Task {
     work: Shared<BoxFuture<'static, ()>>,
+    /// Held during a poll. `Shared` leaves a concurrent wake-up to the thread that polls, but that
+    /// thread may become idle.
+    polling: Arc<Mutex<()>>,
     runtime: Option<runtime::Id>,
 }
 
@@ -21,11 +27,11 @@ impl Task {
     /// Creates a task for the caller's runtime, if it has one. The caller must [start](Self::start)
     /// it.
     pub(crate) fn new(work: BoxFuture<'static, ()>) -> Self {
-        Self { work: work.shared(), runtime: current_runtime() }
+        Self { work: work.shared(), polling: Arc::default(), runtime: current_runtime() }
     }
 
     pub(crate) fn start(&self) {
-        spawn(Box::pin(self.work.clone()));
+        spawn(Box::pin(self.clone().run()));
     }
 
     /// Waits for a reply of the task.
@@ -35,14 +41,21 @@ impl Task {
         let reply = tokio::select! {
             biased;
             reply = &mut reply => reply,
-            () = self.work, if needs_help => reply.await,
+            () = self.run(), if needs_help => reply.await,
         };
         reply.unwrap_or_else(|_| Err(panicked().indeterminate()))
+    }
+
+    fn run(mut self) -> impl Future<Output = ()> {
+        poll_fn(move |context| {
+            let _polling = self.polling.lock();
+            self.work.poll_unpin(context)
+        })
     }
 }
 
 /// Runs `task` in the caller's runtime. Drops it if the caller has none.
-pub(crate) fn spawn(task: BoxFuture<'static, ()>) {
+fn spawn(task: BoxFuture<'static, ()>) {
     // The simulation runs the tasks of its machines itself.
     #[cfg(test)]
     let Some(task) = crate::testing::simulation::adopt_user_task(task) else { return };
