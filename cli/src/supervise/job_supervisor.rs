@@ -14,6 +14,7 @@ use std::{
 };
 
 use clap::Args;
+use futures_util::FutureExt;
 use leasehold::{Clock, SystemClock};
 use rustix::process::Pid;
 use serde::{Deserialize, Serialize};
@@ -24,7 +25,7 @@ use tokio::{
 
 use super::{
     command::RunningCommand,
-    supervisor::{Ended, Margins, Reason, Resource, supervise},
+    supervisor::{Ended, Margins, Reason, Resource, interrupts, supervise},
 };
 use crate::{
     exit::{CliError, EXIT_LOST},
@@ -57,8 +58,9 @@ pub(super) struct Order {
 /// The end of a job. None of its processes is left, unless it is an error.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Outcome {
-    /// The command has ended with this wait status, by itself or by a forwarded signal.
-    Exited(i32),
+    /// The command has ended with this wait status. `is_interrupted` says whether the supervisor
+    /// has received a signal that asks it to end.
+    Exited { status: i32, is_interrupted: bool },
     /// The command was ended at its time limit.
     TimedOut,
     /// The command was ended, because the partition was about to expire.
@@ -114,17 +116,21 @@ impl JobArgs {
             std::future::pending().await
         };
         let start = || RunningCommand::start(&self.command, Vec::new(), false, Some(input));
-        let Ended { status, reason, has_ended, .. } = tokio::select! {
+        let Ended { status, reason, has_ended, is_interrupted } = tokio::select! {
             biased;
             never = follow => never,
             ended = supervise(&partition, Margins::of_job(ttl), timeout, start, &mut signals) => ended?,
         };
+        // A service manager can signal all processes at once, and the command can be the fastest.
+        let is_interrupted = is_interrupted || signals.next().now_or_never().is_some_and(interrupts);
         match (reason, status.filter(|_| has_ended)) {
             (_, None) => Err(CliError::new(
                 EXIT_LOST,
                 "some processes of the command cannot be ended; end them before you start the worker again",
             )),
-            (Reason::CommandEnded, Some(status)) => Ok(Outcome::Exited(status.into_raw())),
+            (Reason::CommandEnded, Some(status)) => {
+                Ok(Outcome::Exited { status: status.into_raw(), is_interrupted })
+            }
             (Reason::TimedOut, _) => Ok(Outcome::TimedOut),
             (Reason::ResourceExpires | Reason::WatchdogDied, _) => Ok(Outcome::Expired),
         }

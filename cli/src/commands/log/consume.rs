@@ -40,7 +40,7 @@ CMD receives these environment variables:
   LEASEHOLD_TOKEN     a fencing token, which grows with each new worker of the partition
 
 TERM, INT, HUP and QUIT are forwarded to CMD, and the worker leaves the group when CMD has ended. \
-Such a stop uses no attempt.";
+Its message is then delivered again, also after exit code 0. Such a stop uses no attempt.";
 
 const EXAMPLES: &str = "\
 Examples:

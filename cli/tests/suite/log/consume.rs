@@ -79,6 +79,19 @@ fn stop_by_a_signal_uses_no_attempt() {
 }
 
 #[test]
+fn stopped_job_that_exits_with_0_is_not_committed() {
+    let store = TestStore::new();
+    append(&store, "a\n");
+    for (signal, code) in [("TERM", 143), ("HUP", 129)] {
+        let worker = start(&store, ONE_ATTEMPT, "trap 'exit 0' TERM HUP; echo; while sleep 0.01; do :; done");
+        worker.next_line();
+        worker.signal(signal);
+        worker.wait().expect(code);
+        assert_eq!(group(&store)["lag"], 1, "{signal}");
+    }
+}
+
+#[test]
 fn grace_period_lets_the_job_finish_and_starts_no_other() {
     let store = TestStore::new();
     append(&store, "a\nb\n");

@@ -103,9 +103,14 @@ impl Worker<'_> {
     ) -> Result<bool, CliError> {
         let (position, program) = (batch.messages()[0].position, &self.options.command[0]);
         let outcome = self.run_job(&batch, signals).await;
+        // A job can exit with 0 from its handler of the signal, without its work.
+        let was_stopped =
+            |is_interrupted| self.forwarded.borrow().is_some() || is_interrupted && self.is_stopping.get();
         let cause = match outcome {
-            Outcome::Exited(0) => return commit(batch).await,
-            Outcome::Exited(status) if !self.is_stopping.get() => {
+            Outcome::Exited { status: 0, is_interrupted } if !was_stopped(is_interrupted) => {
+                return commit(batch).await;
+            }
+            Outcome::Exited { status, .. } if !self.is_stopping.get() => {
                 child::describe(ExitStatus::from_raw(status))
             }
             Outcome::TimedOut => "was terminated at its time limit".to_owned(),
@@ -123,7 +128,7 @@ impl Worker<'_> {
                 batch.give_back();
                 return Ok(false);
             }
-            Outcome::Exited(_) | Outcome::Expired | Outcome::Killed => {
+            Outcome::Exited { .. } | Outcome::Expired | Outcome::Killed => {
                 let reason =
                     if self.is_stopping.get() { "the worker stops" } else { "its partition was not renewed" };
                 output::print_error(&format!(
