@@ -63,7 +63,7 @@ impl Connector {
         let tls = Arc::new(TlsSettings::parse(&mut parameters, hosts.iter().all(Host::is_local))?);
         let connect_timeout = parameters.take_seconds("connect_timeout")?.unwrap_or(CONNECT_TIMEOUT);
         let timeout = parameters.take_seconds("timeout")?.unwrap_or(TIMEOUT);
-        let prepares = parameters.take_flag("prepare")?;
+        let prepares = parameters.take_flag("prepare")?.unwrap_or(false);
         // The source could contain a part of the password.
         let parsed: Result<Config, _> = parameters.to_connection_string().parse();
         let mut config = parsed.map_err(|error| {

@@ -25,10 +25,11 @@ const CREATE_TIME: Duration = Duration::from_secs(3);
 /// Returns the fields of [`Database`].
 const INSPECT: &str = "SELECT pg_is_in_recovery() AS is_standby,
      current_setting('server_version_num')::int AS version, getdatabaseencoding() = 'UTF8' AS is_utf8,
-     current_setting('synchronous_commit') <> 'off' AND current_setting('fsync') = 'on' AS is_durable,
-     (current_setting('synchronous_standby_names') = '' OR current_setting('synchronous_commit') IN ('off', 'local'))
-       AND EXISTS (SELECT FROM pg_stat_replication JOIN pg_stat_activity AS activity USING (pid)
-       WHERE activity.datid IS NULL) AS can_lose_writes,
+     current_setting('synchronous_commit') = 'off' AS commits_lazily, current_setting('fsync') = 'on' AS syncs,
+     current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') <> 'local'
+       AS waits_for_standbys,
+     EXISTS (SELECT FROM pg_stat_replication JOIN pg_stat_activity AS activity USING (pid)
+       WHERE activity.datid IS NULL) AS has_standbys,
      class.oid IS NOT NULL AS has_table, obj_description(class.oid, 'pg_class') AS comment,
      (SELECT string_agg(attname || ' ' || typname, ', ' ORDER BY attnum) FROM pg_attribute
        JOIN pg_type ON pg_type.oid = atttypid WHERE attrelid = class.oid AND attnum > 0) AS columns,
@@ -43,9 +44,11 @@ const INSPECT: &str = "SELECT pg_is_in_recovery() AS is_standby,
 pub(crate) struct Database {
     version: i32,
     is_utf8: bool,
-    pub(crate) is_durable: bool,
-    /// Whether there are standbys that can become the primary without the last writes.
-    pub(crate) can_lose_writes: bool,
+    /// Whether a commit waits for nothing, unless its transaction asks for that.
+    pub(crate) commits_lazily: bool,
+    pub(crate) syncs: bool,
+    pub(crate) waits_for_standbys: bool,
+    pub(crate) has_standbys: bool,
     pub(crate) has_table: bool,
     comment: Option<String>,
     columns: Option<String>,
@@ -67,8 +70,10 @@ impl Database {
         let database = Self {
             version: row.get("version"),
             is_utf8: row.get("is_utf8"),
-            is_durable: row.get("is_durable"),
-            can_lose_writes: row.get("can_lose_writes"),
+            commits_lazily: row.get("commits_lazily"),
+            syncs: row.get("syncs"),
+            waits_for_standbys: row.get("waits_for_standbys"),
+            has_standbys: row.get("has_standbys"),
             has_table: row.get("has_table"),
             comment: row.get("comment"),
             columns: row.get("columns"),

@@ -55,6 +55,7 @@
 //! |---|---|
 //! | `table=NAME` | Uses this table, for example `app.locks`. The default is `leasehold`. |
 //! | `notify=true` | Makes the server notify clients of changes. See [below](#notifications). |
+//! | `durable=false` | Follows `synchronous_commit = off`, which each write otherwise raises to `on`. |
 //! | `max_connections=N` | Limits the number of connections. The default is 10. |
 //! | `prepare=true` | Prepares statements, which saves CPU time of the server. See [below](#limitations). |
 //! | `timeout=SECONDS` | Limits the time without progress. The default is 15. |

@@ -109,7 +109,7 @@ impl PostgresBuilder {
 
     async fn open(self, settings: Settings) -> Result<Postgres> {
         let Settings { table, connector, .. } = &settings;
-        let statements = Statements::new(table);
+        let statements = Statements::new(table, settings.durable);
         let environment = self.environment.clone();
         let thread = IoThread::start().await?;
         let pool =
@@ -144,13 +144,14 @@ impl PostgresBuilder {
             .with(Capability::Attributes)
             .with(Capability::ExactListSizes)
             .with(Capability::AllKeys);
-        if database.is_durable {
+        let waits = settings.durable || !database.commits_lazily;
+        if waits && database.syncs {
             capabilities = capabilities.with(Capability::Durable);
         }
         if listener.is_some() {
             capabilities = capabilities.with(Capability::Watch);
         }
-        if database.can_lose_writes {
+        if database.has_standbys && !(waits && database.waits_for_standbys) {
             tracing::warn!(
                 store = url,
                 "the standbys are asynchronous, so a failover can lose acknowledged writes; \
@@ -187,6 +188,7 @@ impl fmt::Debug for PostgresBuilder {
 struct Settings {
     table: TableName,
     notify: bool,
+    durable: bool,
     max_connections: usize,
     connector: Connector,
 }
@@ -203,7 +205,8 @@ impl Settings {
             whoami::username().ok().or_else(|| variable("USER").filter(|it| !it.is_empty()))
         });
         let table = TableName::new(parameters.take("table").as_deref().unwrap_or("leasehold"))?;
-        let notify = parameters.take_flag("notify")?;
+        let notify = parameters.take_flag("notify")?.unwrap_or(false);
+        let durable = parameters.take_flag("durable")?.unwrap_or(true);
         let max_connections = match parameters.take("max_connections") {
             None => MAX_CONNECTIONS,
             Some(text) => text
@@ -215,6 +218,7 @@ impl Settings {
         Ok(Self {
             table,
             notify,
+            durable,
             max_connections,
             connector: Connector::new(parameters, builder.environment.clone())?,
         })

@@ -31,6 +31,7 @@ const USE_PROXY: &str = "connect through a proxy that supports it, such as PgBou
 pub(crate) const PARAMETERS: &[Definition] = &[
     url_only("table"),
     url_only("notify"),
+    url_only("durable"),
     url_only("max_connections"),
     url_only("prepare"),
     url_only("timeout"),

@@ -27,14 +27,20 @@ pub(crate) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
 const FILTERED: &str = "row_security_active('{values}'::regclass)
      OR pg_relation_filenode('{values}') IS NULL AND pg_partition_root('{values}') IS NULL";
 
+/// Lets the transaction wait for the disk, if the server's setting would not.
+///
+/// After a crash, ids and fencing tokens would otherwise repeat.
+const DURABLE: &str = "CASE WHEN current_setting('synchronous_commit') = 'off'
+     THEN set_config('synchronous_commit', 'on', true) END,";
+
 /// Stores the value `$3` or `$4` under the key `$2`. `schema.sql` describes the functions.
-const PUT: &str = "SELECT {put}($1, $2, $3, $4, $5::jsonb, $6, $7, $8), {filtered}";
+const PUT: &str = "SELECT {put}($1, $2, $3, $4, $5::jsonb, $6, $7, $8), {durable} {filtered}";
 
 /// Deletes the key `$2`.
-const DELETE: &str = "SELECT {delete}($1, $2, $3, $4), {filtered}";
+const DELETE: &str = "SELECT {delete}($1, $2, $3, $4), {durable} {filtered}";
 
 /// Adds `$3` to the counter `$2`.
-const INCREMENT: &str = "SELECT {increment}($1, $2, $3), {filtered}";
+const INCREMENT: &str = "SELECT {increment}($1, $2, $3), {durable} {filtered}";
 
 /// Locks the row of the key `$1` if it has the version `$2`. The result is that of a write.
 ///
@@ -103,8 +109,9 @@ pub(crate) struct Statements {
 }
 
 impl Statements {
-    pub(crate) fn new(table: &TableName) -> Self {
-        let fill = |sql: &str| table.fill(&sql.replace("{filtered}", FILTERED));
+    pub(crate) fn new(table: &TableName, is_durable: bool) -> Self {
+        let durable = if is_durable { DURABLE } else { "" };
+        let fill = |sql: &str| table.fill(&sql.replace("{filtered}", FILTERED).replace("{durable}", durable));
         let get = |content: &str| fill(&GET.replace("{content}", content));
         Self {
             put: fill(PUT),

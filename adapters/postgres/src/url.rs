@@ -114,9 +114,9 @@ impl Parameters {
         self.0.remove(name)
     }
 
-    /// Removes a parameter that is `true` or `false`. Returns `false` if it is missing.
-    pub(crate) fn take_flag(&mut self, name: &str) -> Result<bool> {
-        let flag = self.take(name).map_or(Ok(false), |text| text.parse());
+    /// Removes a parameter that is `true` or `false`. Returns `None` if it is missing.
+    pub(crate) fn take_flag(&mut self, name: &str) -> Result<Option<bool>> {
+        let flag = self.take(name).map(|text| text.parse()).transpose();
         flag.map_err(|_| Error::invalid_input(format!("{name} must be true or false")))
     }
 

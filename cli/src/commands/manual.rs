@@ -46,6 +46,7 @@ postgres://USER@HOST:PORT/DATABASE: a table of a PostgreSQL database. Several ho
 commas.
   table=NAME                 the table [default: leasehold]
   notify=true                let the server notify of changes, for faster locks
+  durable=false              follow synchronous_commit = off, which can repeat ids
   max_connections=N          the limit of connections of this process [default: 10]
   prepare=true               prepare statements, for faster calls; not through a pooler
   timeout=SECONDS            how long a call waits without progress [default: 15]

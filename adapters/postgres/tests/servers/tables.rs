@@ -91,12 +91,31 @@ async fn open_foreign_or_missing_table_fails() {
 }
 
 #[tokio::test]
-async fn durable_is_claimed_only_with_synchronous_commits() {
+async fn writes_raise_only_a_synchronous_commit_that_is_off() {
     let Some(server) = Server::start(&[], &[]) else { return };
-    let is_durable = async || server.open("durable").await.capabilities().supports(Capability::Durable);
-    assert!(is_durable().await);
-    server.execute("ALTER ROLE app SET synchronous_commit = off").await;
-    assert!(!is_durable().await);
+    server.open("durable").await;
+    // The trigger runs at the commit.
+    let record_settings = "CREATE TABLE seen (setting text); GRANT ALL ON seen TO app;
+        CREATE FUNCTION see() RETURNS trigger LANGUAGE plpgsql AS
+        'BEGIN INSERT INTO public.seen VALUES (current_setting(''synchronous_commit'')); RETURN NULL; END';
+        CREATE CONSTRAINT TRIGGER see AFTER INSERT OR UPDATE OR DELETE ON durable
+        INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION see()";
+    server.execute(record_settings).await;
+    for (setting, parameter, expected) in [
+        ("off", "", "on"),
+        ("off", "&prepare=true", "on"),
+        ("off", "&durable=false", "off"),
+        ("local", "", "local"),
+    ] {
+        server.execute(&format!("DELETE FROM seen; ALTER ROLE app SET synchronous_commit = {setting}")).await;
+        let store = Store::new(Postgres::open(server.url("durable") + parameter).await.unwrap());
+        assert_eq!(store.capabilities().supports(Capability::Durable), expected != "off");
+        store.put("k", "1").await.unwrap();
+        store.increment("k", 1).await.unwrap();
+        assert!(store.put_many([("a", ""), ("b", "")]).await.iter().all(Result::is_ok));
+        store.delete("k").await.unwrap();
+        assert_eq!(server.execute("TABLE seen").await, [expected; 5], "{setting}{parameter}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
