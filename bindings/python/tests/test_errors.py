@@ -4,7 +4,6 @@ import asyncio
 import pickle
 import threading
 import traceback
-import warnings
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
@@ -132,12 +131,11 @@ def test_write_without_response_has_unknown_outcome() -> None:
         server.shutdown()
 
 
-def test_if_match_none_warns_unless_the_key_must_be_absent() -> None:
+def test_if_match_none_raises_unless_the_key_must_be_absent() -> None:
     store = pyleasehold.open("mem:")
-    with warnings.catch_warnings(action="error"):
-        store.put("key", memoryview(b"first")[1:], if_absent=True, if_match=None)
-        assert store.get("key") == b"irst"
-        store.put("key", b"second")
-    with pytest.warns(UserWarning, match="without a condition") as recorded:
+    store.put("key", memoryview(b"first")[1:], if_absent=True, if_match=None)
+    assert store.get("key") == b"irst"
+    store.put("key", b"second")
+    with pytest.raises(TypeError, match="no version"):
         store.put("key", b"third", if_match=None)
-    assert (recorded[0].filename, store.get("key")) == (__file__, b"third")
+    assert store.get("key") == b"second"

@@ -211,18 +211,24 @@ def test_cancelled_task_owns_and_releases_nothing(timeout: float) -> None:
 
 
 @pytest.mark.parametrize("has_started", [False, True])
-def test_task_with_a_pending_acquire_releases_for_another(has_started: bool) -> None:
+@pytest.mark.parametrize("is_cancelled", [False, True])
+def test_task_with_an_attempt_releases_no_other_hold(has_started: bool, is_cancelled: bool) -> None:
     async def take(lock: aio.Lock) -> aio.Held:
         return await lock.acquire()
 
     async def main() -> None:
         lock = (await aio.open("mem:")).lock("job")
         first = await asyncio.create_task(take(lock))
-        pending = asyncio.create_task(lock.acquire())
+        attempt = asyncio.create_task(lock.acquire())
         if has_started:
             await asyncio.sleep(0)
-        await lock.release()
-        assert (await pending).valid and lock.owned() and not first.valid
+        if is_cancelled:
+            attempt.cancel()
+        with pytest.raises(RuntimeError, match=r"held\.release\(\)"):
+            await lock.release()
+        assert first.valid
+        await first.release()
+        assert is_cancelled or ((await attempt).valid and lock.owned())
 
     asyncio.run(main())
 
@@ -233,7 +239,9 @@ def test_hold_can_be_handed_over(store: Store) -> None:
     in_thread(first.release)
     first.release()
     assert (first.valid, second.valid) == (False, True)
-    in_thread(permit.release)
+    with pytest.raises(RuntimeError, match="not acquired"):
+        in_thread(permit.release)
+    permit.release()
     assert not second.valid
 
 
@@ -453,13 +461,11 @@ def test_loop_acquires_and_a_worker_releases(store: Store, run: Runner) -> None:
     lock = store.lock("job")
 
     @contextlib.contextmanager
-    def reserved() -> Iterator[None]:
-        lock.acquire()
-        yield
+    def reserved() -> Iterator[Held]:
+        yield lock.acquire()
 
     def by_the_lock() -> Callable[[], object]:
-        lock.acquire()
-        return lock.release
+        return lock.acquire().release
 
     def by_a_stack() -> Callable[[], object]:
         with contextlib.ExitStack() as stack:
@@ -467,8 +473,8 @@ def test_loop_acquires_and_a_worker_releases(store: Store, run: Runner) -> None:
             return stack.pop_all().close
 
     def after_a_manager() -> Callable[[], object]:
-        with reserved():
-            return lock.release
+        with reserved() as held:
+            return held.release
 
     def loop() -> None:
         for take in by_the_lock, by_a_stack, after_a_manager:
@@ -491,9 +497,9 @@ def test_task_acquires_and_a_worker_releases() -> None:
             await stack.enter_async_context(lock)
             # The worker starts only when this task waits.
             first = asyncio.create_task(work(stack))
-            await lock.acquire()
+            held = await lock.acquire()
             await first
-            stack.push_async_callback(lock.release)
+            stack.push_async_callback(held.release)
             last = asyncio.create_task(work(stack))
         await last
         assert not await lock.locked()

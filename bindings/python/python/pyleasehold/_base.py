@@ -3,7 +3,6 @@
 import math
 import operator
 import os
-import warnings
 from collections.abc import Callable
 from types import EllipsisType
 from typing import Any, Generic, NamedTuple, NoReturn, Self, TypeVar
@@ -117,7 +116,7 @@ class BaseStore(Generic[L]):
     ) -> _native.Call[str]:
         if if_match is None and not if_absent:
             advice = "for a key that must not exist yet, also pass if_absent=version is None"
-            warnings.warn(f"if_match=None writes without a condition; {advice}", stacklevel=3)
+            raise TypeError(f"if_match is None, which is no version; {advice}")
         return self._store.put(key, value, if_absent, None if if_match is ... else if_match)
 
     def _values(self) -> _native.Values:

@@ -63,8 +63,7 @@ class Lock(BaseLock):
     def release(self) -> None:
         """Releases the caller's last acquisition, as `Held.release` does.
 
-        A caller without one releases the only acquisition of this object, unless its own last
-        `acquire` has failed. Raises `RuntimeError` if nothing is released.
+        Raises `RuntimeError` if this thread or task has none.
         """
         if call := self._holds.of_caller(current_caller(), frame_of_user()).release():
             wait(call)
@@ -233,7 +232,7 @@ class Store(BaseStore[Lock], _Values):
         """Writes a value, and returns its version.
 
         Raises `Conflict` if the key exists despite `if_absent`, or its version is not `if_match`.
-        `if_match=None` is no condition, and gives a warning unless `if_absent` is true.
+        `if_match=None` raises `TypeError`, unless `if_absent` is true.
         """
         return wait(self._put(key, value, if_absent, if_match))
 

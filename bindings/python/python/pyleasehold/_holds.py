@@ -5,7 +5,6 @@ import weakref
 from collections.abc import Callable
 from dataclasses import dataclass
 from types import FrameType
-from typing import Any
 
 from . import _native, _process
 from ._origin import GENERATOR, Origin
@@ -42,8 +41,6 @@ class Hold:
 
 # The holds of a store, by the kind and the name of the lock.
 Index = dict[tuple[str, str], list[Hold]]
-# The callers whose last `acquire` has not succeeded, each with the coroutine that may still do so.
-_Failures = weakref.WeakKeyDictionary[object, weakref.ref[Any] | None]
 
 
 class Holds:
@@ -59,7 +56,8 @@ class Holds:
     def __init__(self, index: Index, kind: str, name: str, capacity: float) -> None:
         self._index, self._key, self.capacity = index, (kind, name), capacity
         self._list: list[Hold] = []
-        self._failed: _Failures | None = None
+        # The threads whose last `acquire` has failed. That of a pool can have served another job before.
+        self._failed: weakref.WeakSet[object] | None = None
 
     def add(self, native: _native.Held, origin: Origin, in_block: bool) -> Hold:
         hold = Hold(native, self, origin, origin, in_block)
@@ -67,17 +65,15 @@ class Holds:
         self._list.append(hold)
         self._index.setdefault(self._key, []).append(hold)
         if self._failed:
-            self._failed.pop(origin.caller, None)
+            self._failed.discard(origin.caller)
         return hold
 
-    def add_failure(self, caller: object, after: object = None) -> None:
-        """Records a failed `acquire`. With a coroutine `after`, it counts once that has ended."""
+    def add_failure(self, caller: object) -> None:
         # Created first, so that no other thread runs between the test and the assignment.
-        new: _Failures = weakref.WeakKeyDictionary()
+        new: weakref.WeakSet[object] = weakref.WeakSet()
         if self._failed is None:
             self._failed = new
-        # The coroutine refers to the caller, so a strong reference would keep the entry permanently.
-        self._failed[caller] = weakref.ref(after) if after else None
+        self._failed.add(caller)
 
     def forget(self, hold: Hold) -> None:
         hold.entry = hold.origin
@@ -97,7 +93,7 @@ class Holds:
         # A generator can continue in another thread or task.
         if frame.f_code.co_flags & GENERATOR and (own := [h for h in holds if h.origin.frame is frame]):
             return own
-        if self._has_failed(caller):
+        if self._failed and caller in self._failed:
             return [hold for hold in holds if hold.is_of_job(caller)]
         return [hold for hold in holds if hold.origin.caller is caller]
 
@@ -109,16 +105,13 @@ class Holds:
         return len(found) >= self.capacity or 1 in found
 
     def of_caller(self, caller: object, frame: FrameType) -> Hold:
-        """Returns the last hold of `caller`, or else the only one, which was handed over."""
+        """Returns the last hold of `caller`."""
         if own := self.owned_by(caller, frame):
             return own[-1]
-        holds = self.unreleased()
-        if len(holds) != 1 or self._has_failed(caller):
-            raise RuntimeError(
-                f"this thread or task has not acquired {self._key[1]!r}; to release in another one, "
-                "keep the result of `acquire`, and call `held.release()`"
-            )
-        return holds[0]
+        raise RuntimeError(
+            f"this thread or task has not acquired {self._key[1]!r}; to release in another one, "
+            "keep the result of `acquire`, and call `held.release()`"
+        )
 
     def end_block(self, caller: object, frame: FrameType) -> Hold:
         """Returns the hold of the `with` block that ends in `frame`."""
@@ -133,17 +126,11 @@ class Holds:
         later = [h for h in holds[holds.index(block) :] if h.origin.caller is caller and not h.in_block]
         return (later or [block])[-1]
 
-    def _has_failed(self, caller: object) -> bool:
-        if not self._failed or caller not in self._failed:
-            return False
-        attempt = reference() if (reference := self._failed.get(caller)) else None
-        return attempt is None or attempt.cr_frame is None
-
     def _of_wrapper(self, holds: list[Hold], caller: object, frame: FrameType) -> Hold:
         """Returns the hold of a class or an `ExitStack` that enters and leaves in two functions."""
         blocks = [hold for hold in holds if hold.in_block]
         own = [hold for hold in blocks if hold.origin.block and hold.origin.block is frame.f_back]
         if own := own or [hold for hold in holds if hold.origin.caller is caller]:
             return own[-1]
-        handed_over = [hold for hold in blocks if not hold.origin.block]
+        handed_over = [hold for hold in blocks if not hold.origin.block] or blocks
         return handed_over[0] if len(handed_over) == 1 else self.of_caller(caller, frame)

@@ -65,17 +65,12 @@ class Lock(BaseLock):
         for its own `with` block without a timeout.
         """
         # The owner is the calling task, also if `wait_for` or `shield` runs the coroutine in another.
-        origin = Origin(self._caller(), False)
-        attempt = self._acquire(timeout, blocking, origin, False)
-        # If its task is cancelled before it starts, the coroutine cannot record the failure itself.
-        self._holds.add_failure(origin.caller, after=attempt)
-        return attempt
+        return self._acquire(timeout, blocking, Origin(self._caller(), False), False)
 
     def release(self) -> Coroutine[Any, Any, None]:
         """Releases the caller's last acquisition, as `Held.release` does.
 
-        A caller without one releases the only acquisition of this object, unless its own last
-        `acquire` has failed. Raises `RuntimeError` if nothing is released.
+        Raises `RuntimeError` if this thread or task has none.
         """
         caller, frame = self._caller(), frame_of_user()
 
@@ -129,14 +124,10 @@ class Lock(BaseLock):
     async def _acquire(
         self, timeout: float | EllipsisType | None, blocking: bool, origin: Origin, in_block: bool
     ) -> Held:
-        try:
-            # If another task waits for the caller, the caller can still release its own hold.
-            if held := await run(self._start(timeout, blocking, self._caller())):
-                return Held(self._holds.add(held, origin, in_block))
-            raise self._timed_out(origin.caller)
-        except BaseException:
-            self._holds.add_failure(origin.caller)
-            raise
+        # If another task waits for the caller, the caller can still release its own hold.
+        if held := await run(self._start(timeout, blocking, self._caller())):
+            return Held(self._holds.add(held, origin, in_block))
+        raise self._timed_out(origin.caller)
 
 
 class Held(BaseHeld):
@@ -250,7 +241,7 @@ class Store(BaseStore[Lock], _Values):
         """Writes a value, and returns its version.
 
         Raises `Conflict` if the key exists despite `if_absent`, or its version is not `if_match`.
-        `if_match=None` is no condition, and gives a warning unless `if_absent` is true.
+        `if_match=None` raises `TypeError`, unless `if_absent` is true.
         """
         return await run(self._put(key, value, if_absent, if_match))
 
