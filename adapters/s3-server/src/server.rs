@@ -223,13 +223,13 @@ impl S3Server {
     /// # Cost
     /// One write to the store for each [`bucket`](Self::bucket).
     pub async fn bind(self, address: impl ToSocketAddrs + fmt::Debug) -> Result<ServerHandle> {
+        if let Some(name) = self.buckets.iter().find(|name| !buckets::is_valid_name(name)) {
+            return Err(Error::invalid_input(format!(
+                "{name:?} is not a valid bucket name; use 3 to 63 characters of a-z, 0-9 and \"-\""
+            )));
+        }
         let (endpoint, backend) = self.build()?;
         for name in &self.buckets {
-            if !buckets::is_valid_name(name) {
-                return Err(Error::invalid_input(format!(
-                    "{name:?} is not a valid bucket name; use 3 to 63 characters of a-z, 0-9 and \"-\""
-                )));
-            }
             backend.buckets.create_if_missing(name).await?;
         }
         let bind_error = |error: std::io::Error| {

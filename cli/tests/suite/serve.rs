@@ -237,6 +237,19 @@ fn credentials_file_replaces_environment() {
 }
 
 #[test]
+fn client_reaches_only_the_named_buckets() {
+    let store = TestStore::new();
+    store.run(["put", "payroll/ada", "secret"]).expect(0);
+    let create = |server: Server| {
+        let url = format!("s3://payroll?endpoint={}", server.url);
+        run(&mut with_credentials(leasehold(["init", &url]), &store, ACCESS, SECRET))
+    };
+    create(Server::start(&store)).expect_error(4, "may not use the bucket");
+    let unconfined = store.command(["serve", "s3", "--listen", "127.0.0.1:0", "--json"]);
+    create(Server::from_command(with_credentials(unconfined, &store, ACCESS, SECRET))).expect(0);
+}
+
+#[test]
 fn credentials_file_restricts_key_pairs() {
     let store = TestStore::new();
     let file = tempfile::NamedTempFile::new().unwrap();

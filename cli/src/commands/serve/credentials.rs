@@ -11,22 +11,32 @@ use crate::{access::files::FileText, exit::CliError};
 const NO_CREDENTIALS: &str = "an S3 server needs credentials; set AWS_ACCESS_KEY_ID and \
      AWS_SECRET_ACCESS_KEY, or use --credentials FILE";
 
+/// Credentials, and the buckets that their profile names.
+type KeyPair = (Credentials, Option<Vec<String>>);
+
 /// Returns the valid key pairs in `file`, or the one in the environment if there is no file.
+///
+/// A key pair without buckets of its own may use only `buckets`, unless that is empty.
 ///
 /// # Errors
 /// Exit code 2 if there is no key pair, or if one of them is invalid. No error contains a secret.
-pub(super) fn read(file: Option<&FileText>) -> Result<Vec<Credentials>, CliError> {
+pub(super) fn read(file: Option<&FileText>, buckets: &[String]) -> Result<Vec<Credentials>, CliError> {
     let credentials = match file {
         None => from_environment(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
-            .map(|credentials| vec![credentials]),
+            .map(|credentials| vec![(credentials, None)]),
         Some(FileText { path, text }) => {
             parse(text).map_err(|error| CliError::usage(format!("{}: {error}", path.display())))
         }
     }?;
-    match credentials.iter().find_map(Credentials::invalid_reason) {
-        Some(flaw) => Err(CliError::usage(flaw)),
-        None => Ok(credentials),
-    }
+    let confine = |(credentials, own): KeyPair| {
+        let credentials = own.iter().fold(credentials, Credentials::only_buckets);
+        match credentials.invalid_reason() {
+            Some(flaw) => Err(CliError::usage(flaw)),
+            None if own.is_some() || buckets.is_empty() => Ok(credentials),
+            None => Ok(credentials.only_buckets(buckets)),
+        }
+    };
+    credentials.into_iter().map(confine).collect()
 }
 
 fn from_environment(get: impl Fn(&str) -> Option<String>) -> Result<Credentials, CliError> {
@@ -63,7 +73,7 @@ impl Profile {
     }
 
     /// Returns the key pair, or `None` if the profile has none.
-    fn credentials(self) -> Result<Option<Credentials>, String> {
+    fn credentials(self) -> Result<Option<KeyPair>, String> {
         let mut credentials = match (self.access_key, self.secret_key) {
             (None, None) => return Ok(None),
             (Some(access_key), Some(secret_key)) => Credentials::new(access_key, secret_key),
@@ -80,15 +90,12 @@ impl Profile {
         if self.is_read_only {
             credentials = credentials.read_only();
         }
-        if let Some(buckets) = self.buckets {
-            credentials = credentials.only_buckets(buckets);
-        }
-        Ok(Some(credentials))
+        Ok(Some((credentials, self.buckets)))
     }
 }
 
 /// Returns the key pairs of all profiles in a credentials file.
-fn parse(text: &str) -> Result<Vec<Credentials>, String> {
+fn parse(text: &str) -> Result<Vec<KeyPair>, String> {
     let profiles = parse_profiles(text)?;
     for (index, profile) in profiles.iter().enumerate() {
         if let Some(other) = profiles[..index].iter().find(|other| other.contradicts(profile)) {
@@ -168,7 +175,7 @@ mod tests {
         let text = "# two\n[default]\naws_access_key_id = a\naws_secret_access_key=b=c\nregion = x\n\n\
                     [other]\nAWS_ACCESS_KEY_ID = d\naws_secret_access_key = e\n";
         let found = parse(text).unwrap();
-        assert_eq!(found.iter().map(Credentials::access_key).collect::<Vec<_>>(), ["a", "d"]);
+        assert_eq!(found.iter().map(|it| it.0.access_key()).collect::<Vec<_>>(), ["a", "d"]);
     }
 
     #[test]

@@ -41,8 +41,9 @@ A profile can restrict its key pair with these settings:
   leasehold_access = read-only
   leasehold_buckets = photos, music
 
-The object KEY in the bucket B is the value B/KEY in the store. Buckets can also be created and \
-listed with S3 requests. Values that already exist below B/ are visible when the bucket B exists.
+The object KEY in the bucket B is the value B/KEY in the store. Values that already exist below \
+B/ are visible when the bucket B exists. leasehold_buckets replaces --bucket for its key pair. With \
+neither, a client can create any bucket, and so read the whole store.
 
 The server reads its key pairs and certificates again when their files change, and on HUP. Without \
 such files, HUP stops it with exit code 129.
@@ -65,7 +66,7 @@ pub(crate) struct S3Args {
     /// Clients can then also use http://BUCKET.NAME/KEY. This always works with localhost.
     #[arg(long = "domain", value_name = "NAME")]
     domains: Vec<String>,
-    /// Create this bucket if it does not exist; can be repeated
+    /// Serve only this bucket, and create it if it does not exist; can be repeated
     #[arg(long = "bucket", value_name = "NAME")]
     buckets: Vec<String>,
     /// Reject requests that are signed for another region [default: accept any region]
@@ -88,7 +89,7 @@ pub(crate) async fn run(arguments: S3Args, url: &str) -> Result<u8, CliError> {
     let S3Args { listen, domains, buckets, region, expire_uploads, json, monitoring, .. } = arguments;
     let files = AccessFiles::of_server(arguments.credentials, arguments.tls);
     let texts = files.read().map_err(CliError::usage)?;
-    let credentials = credentials::read(texts.tokens.as_ref())?;
+    let credentials = credentials::read(texts.tokens.as_ref(), &buckets)?;
     let parse_tls = |texts: &AccessTexts| {
         let ca = texts.ca.as_ref().map(|ca| ca.text.as_str());
         let pair = texts.certificate.as_ref().zip(texts.key.as_ref());
@@ -105,7 +106,7 @@ pub(crate) async fn run(arguments: S3Args, url: &str) -> Result<u8, CliError> {
         server = server.credentials(credentials);
     }
     server = domains.into_iter().fold(server, S3Server::domain);
-    server = buckets.into_iter().fold(server, S3Server::bucket);
+    server = buckets.iter().fold(server, S3Server::bucket);
     server = region.into_iter().fold(server, S3Server::region);
     if let Some(config) = tls {
         server = server.tls(config);
@@ -130,7 +131,7 @@ pub(crate) async fn run(arguments: S3Args, url: &str) -> Result<u8, CliError> {
     }
     let mut current = texts;
     let apply = |texts: &AccessTexts| {
-        let (credentials, tls) = (credentials::read(texts.tokens.as_ref())?, parse_tls(texts)?);
+        let (credentials, tls) = (credentials::read(texts.tokens.as_ref(), &buckets)?, parse_tls(texts)?);
         server.set_credentials(&credentials)?;
         // New settings close all connections, which a new key pair does not need.
         if let Some(config) = tls.filter(|_| !texts.has_same_tls(&current)) {
