@@ -13,7 +13,9 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
 /// Works like [`parse`] for a time after which data is deleted. A bare number often means days.
 pub(crate) fn parse_retention(text: &str) -> Result<Duration, String> {
     if text.parse::<f64>().is_ok_and(|seconds| seconds > 0.0) {
-        crate::output::print_warning(&format!("{text} means {text} seconds; for days, write {text}d"));
+        return Err(format!(
+            "a time after which data is deleted needs a unit; write {text}d for days, or {text}s"
+        ));
     }
     parse(text)
 }

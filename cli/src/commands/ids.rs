@@ -45,7 +45,7 @@ enum IdsCommand {
         name: String,
         /// The range, as it was printed
         range: String,
-        /// The number of parts
+        /// The number of parts, at most 40000
         parts: u32,
         /// The first unused id of the range; the ids before it are not part of the result
         #[arg(long, value_name = "ID")]

@@ -5,6 +5,16 @@ mod changed_stores;
 use crate::support::{Running, TestStore};
 
 #[test]
+fn range_is_split_into_at_most_40000_parts() {
+    let store = TestStore::new();
+    store.run(["ids", "allocate", "orders", "1000000000000000000"]).expect(0);
+    let range = store.run(["ids", "allocate", "orders", "5000000000"]).expect(0).stdout;
+    let split = |parts| store.run(["ids", "split", "orders", range.trim(), parts]);
+    split("4000000000").expect_error(2, "at most 40000 parts");
+    assert_eq!(split("40000").expect(0).stdout.lines().count(), 40_000);
+}
+
+#[test]
 fn printed_range_can_be_split_and_released() {
     let store = TestStore::new();
     let range = store.run(["ids", "allocate", "orders", "1000"]).expect(0).stdout;

@@ -265,7 +265,10 @@ fn sample_is_read_restored_and_continued() {
 }
 
 #[test]
-fn retention_without_a_unit_warns() {
+fn retention_without_a_unit_is_refused() {
     let workspace = workspace(r#"stack stack.toml "'data'"; $LH init"#);
-    assert!(workspace.run("$LH log create jobs --max-age 7").expect(0).stderr.contains("means 7 seconds"));
+    for line in ["log create jobs --max-age 7", "maintain --grace 7", "mirror run stack.toml --grace 7"] {
+        assert!(workspace.run(&format!("$LH {line}")).expect(2).stderr.contains("needs a unit"), "{line}");
+    }
+    workspace.run("$LH log create jobs --max-age 7d; $LH maintain --grace 0").expect(0);
 }

@@ -42,6 +42,17 @@ fn update_command_failure_changes_nothing() {
 }
 
 #[test]
+fn update_without_output_or_an_end_changes_nothing() {
+    let store = TestStore::new();
+    store.run(["put", "k", "old"]).expect(0);
+    store.run(["update", "k", "--", "true"]).expect_error(1, "has printed nothing");
+    assert!(store.run(["update", "k", "--", "yes"]).expect(4).stderr.contains("over 256 MiB"));
+    assert_eq!(store.run(["get", "k"]).stdout, "old");
+    store.run(["put", "k", ""]).expect(0);
+    store.run(["update", "k", "--", "cat"]).expect(0);
+}
+
+#[test]
 fn update_large_value_through_command_succeeds() {
     let store = TestStore::new();
     // More than the pipes in both directions can hold.

@@ -154,8 +154,9 @@ impl IdAllocator {
     /// If the IDs cannot be divided equally, the first ranges have one ID more.
     ///
     /// # Errors
-    /// - [`InvalidInput`](ErrorKind::InvalidInput) if there are more parts than IDs, or the range
-    ///   belongs to another sequence, was split or released before, or is from before a restore.
+    /// - [`InvalidInput`](ErrorKind::InvalidInput) if there are more parts than IDs or 40,000, or
+    ///   the range belongs to another sequence, was split or released before, or is from before a
+    ///   restore.
     /// - Any other error of the store. Transient errors are retried for 10 s. The IDs may be lost
     ///   then.
     ///

@@ -7,6 +7,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::pool::Piece;
 
+/// The number of parts that always fit into the record of a split.
+const MAX_PARTS: u32 = 40_000;
+
 /// A range of allocated IDs, and how many of them are used.
 ///
 /// It is an iterator: each call of `next` uses one ID.
@@ -87,6 +90,11 @@ impl IdRange {
     /// first.
     pub(crate) fn cut(&self, parts: u32, mut receipt: impl FnMut() -> String) -> Result<Vec<Part>> {
         let left = self.end - self.next;
+        if parts > MAX_PARTS {
+            let message =
+                format!("a range can be split into at most {MAX_PARTS} parts; split the parts again");
+            return Err(Error::invalid_input(message));
+        }
         let parts = u64::from(parts);
         if parts == 0 || parts > left {
             return Err(Error::invalid_input(format!("{left} ids cannot be split into {parts} parts")));

@@ -1,7 +1,7 @@
 //! The command `cluster remove`.
 
 use clap::Args;
-use leasehold::coordination::membership::Members;
+use leasehold::coordination::{membership::Members, records};
 use serde_json::json;
 
 use super::members::unknown_node;
@@ -29,10 +29,10 @@ pub(super) async fn run(arguments: RemoveArgs, url: String) -> Result<u8, CliErr
     let RemoveArgs { node, json } = arguments;
     let store = store::open_shared(&url).await?;
     let members = Members::observe(store.clone()).await?;
-    let exists = members.list().await?.members.iter().any(|member| member.node.name() == node);
-    // Removes records that the list does not show, too.
+    // A list would fail in a cluster with too many nodes.
+    let exists = store.head(records::nodes_folder() + &node).await.map(|record| record.is_some());
     members.remove(&node).await?;
-    if !exists {
+    if !exists? {
         return Err(unknown_node(&node, &store));
     }
     if json {

@@ -3,13 +3,15 @@
 use std::{ffi::OsString, process::Stdio};
 
 use clap::Args;
-use leasehold::{Attributes, Backoff, Bytes, Key, Precondition, Stack, Store, Version};
+use futures_util::FutureExt;
+use leasehold::{Attributes, Backoff, Body, Bytes, Key, Precondition, Stack, Store, Version};
 use serde_json::json;
+use tokio::io::AsyncReadExt;
 
 use super::internal_keys::ForceArg;
 use crate::{
     child,
-    exit::{CliError, EXIT_NEGATIVE},
+    exit::{CliError, EXIT_FAILED, EXIT_NEGATIVE},
     output::{self, require_printed},
     store,
 };
@@ -19,11 +21,11 @@ CMD reads the value from stdin and prints the new value. If another writer chang
 meanwhile, CMD runs again with the changed value. So no change is lost, but CMD can run several \
 times. For a missing key, its input is empty.
 
-Nothing is written if CMD fails, or if it prints what it has read.";
+Nothing is written if CMD fails, prints nothing, or prints what it has read. It can print up to 256 MiB.";
 
 const EXIT_HELP: &str = "\
 Exits with the exit code of CMD if it fails, and with 1 if other writers were faster 100 times, or if \
-the key does not exist and CMD prints nothing.
+CMD prints nothing for a key that is missing or has content.
 
 Examples:
   leasehold update config -- sed s/debug/info/
@@ -86,6 +88,13 @@ impl UpdateArgs {
             if new == value {
                 return Ok(None);
             }
+            if new.is_empty() {
+                let message = format!(
+                    "the command has printed nothing, so {key:?} was not changed; let it print the new value, or \
+                     use put to empty the value"
+                );
+                return Err(CliError::new(EXIT_NEGATIVE, message));
+            }
             let precondition = version.map_or(Precondition::Absent, Precondition::Matches);
             match store.put(key, new).precondition(precondition).attributes(attributes).await {
                 Ok(version) => return Ok(Some(version)),
@@ -107,10 +116,26 @@ impl UpdateArgs {
         let mut child = child::start(&self.command, key, version, Stdio::piped())?;
         // Both at once: the command can print before it has read everything.
         let written = child::write_stdin(child.stdin.take(), value);
-        let ((), output) = tokio::join!(written, child.wait_with_output());
-        let output = output.map_err(|error| CliError::system("the command cannot be observed", error))?;
-        child::check(&self.command, output.status, &format!("{key:?} was not changed"))?;
-        Ok(output.stdout.into())
+        let stdout = child.stdout.take().expect("stdout is a pipe");
+        let unobserved = |error| CliError::system("the command cannot be observed", error);
+        let read = async {
+            let mut output = Vec::new();
+            stdout.take(Body::MAX_COLLECT_BYTES + 1).read_to_end(&mut output).await.map_err(unobserved)?;
+            if output.len() as u64 <= Body::MAX_COLLECT_BYTES {
+                return Ok(output);
+            }
+            let _ = child.start_kill();
+            let message =
+                format!("the command has printed over 256 MiB, so {key:?} was not changed; use put");
+            Err(CliError::new(EXIT_FAILED, message))
+        };
+        let ((), output) = tokio::try_join!(written.map(Ok), read)?;
+        child::check(
+            &self.command,
+            child.wait().await.map_err(unobserved)?,
+            &format!("{key:?} was not changed"),
+        )?;
+        Ok(output.into())
     }
 }
 
