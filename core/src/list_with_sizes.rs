@@ -84,9 +84,10 @@ fn with_sizes<T: Send + 'static>(
         }
     };
     // All requests of a group finish before its first entry is returned. Otherwise requests would
-    // time out while the caller processes an entry and does not poll the stream.
+    // time out while the caller processes an entry and does not poll the stream. `ready_chunks`
+    // would leave the request for the next page in flight, with the permit of a `Limit`.
     entries
-        .ready_chunks(MAX_CONCURRENT_HEADS)
+        .chunks(MAX_CONCURRENT_HEADS)
         .then(move |group| join_all(group.into_iter().map(&with_size)))
         .flat_map(stream::iter)
         .filter_map(std::future::ready)

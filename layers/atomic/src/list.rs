@@ -24,7 +24,7 @@ pub(crate) fn list(storage: Arc<Storage>, options: ListOptions) -> BoxStream<'st
         }
         // All reads of a group finish before its first entry is returned. Otherwise they would time
         // out while the caller processes an entry and does not poll the stream.
-        let groups = storage.inner.list(options).ready_chunks(MAX_CONCURRENT_READS).then(move |group| {
+        let groups = storage.inner.list(options).chunks(MAX_CONCURRENT_READS).then(move |group| {
             let storage = storage.clone();
             async move { join_all(group.into_iter().map(|entry| committed(&storage, entry))).await }
         });

@@ -1,5 +1,10 @@
-use futures_util::future::{join, join_all};
-use leasehold_core::Store;
+use futures_util::{
+    TryStreamExt,
+    future::{join, join_all},
+};
+use leasehold_core::{
+    Capabilities, Capability, Entry, ListOptions, Middleware, Store, async_trait, list_with_sizes,
+};
 use leasehold_memory::Memory;
 
 use super::*;
@@ -36,6 +41,36 @@ async fn list_counts_as_one_call() {
     assert!(inner.put_many((0..1_000).map(|n| (format!("{n}"), ""))).await.iter().all(Result::is_ok));
     let limit = Limit::new().per_second(1, 1).max_wait(Duration::ZERO);
     assert_eq!(inner.layer(limit).list("").await.unwrap().len(), 1_000);
+}
+
+/// A store whose lists lack exact sizes, and wait for a page after each 20 entries.
+struct Paged;
+
+#[async_trait]
+impl Middleware for Paged {
+    fn capabilities(&self, inner: Capabilities) -> Capabilities {
+        inner.without(Capability::ExactListSizes)
+    }
+
+    fn list(&self, inner: &dyn StorageAdapter, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
+        let pages = inner.list(options).chunks(20);
+        let fetch = |page| async {
+            tokio::task::yield_now().await;
+            stream::iter(page)
+        };
+        pages.then(fetch).flatten().boxed()
+    }
+}
+
+#[tokio::test]
+async fn list_with_sizes_needs_only_one_permit() {
+    let inner = Store::new(Memory::new());
+    assert!(inner.put_many((0..50).map(|n| (format!("{n}"), ""))).await.iter().all(Result::is_ok));
+    let limit = Limit::new().max_concurrent(1).max_wait(Duration::from_secs(5));
+    let store = inner.layer(Paged.into_layer()).layer(limit);
+    let entries: Vec<_> =
+        list_with_sizes(store.adapter(), ListOptions::default()).try_collect().await.unwrap();
+    assert_eq!(entries.len(), 50);
 }
 
 #[tokio::test]

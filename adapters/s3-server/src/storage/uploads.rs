@@ -213,7 +213,7 @@ impl Uploads {
 
     pub(super) async fn delete_prefix(&self, prefix: &str) -> S3Result<()> {
         let max_batch = self.store.capabilities().limits().max_batch_operations.clamp(1, 1_000);
-        let mut entries = self.store.list(prefix).all().stream().ready_chunks(max_batch);
+        let mut entries = self.store.list(prefix).all().stream().chunks(max_batch);
         while let Some(chunk) = entries.next().await {
             let mut deletes = Vec::with_capacity(chunk.len());
             for entry in chunk {

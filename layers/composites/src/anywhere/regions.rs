@@ -92,7 +92,7 @@ impl Regions {
         };
         // All reads of a group finish before its first entry is returned. Otherwise they would time
         // out while the caller does not poll the stream.
-        let groups = entries.ready_chunks(MAX_CONCURRENT_KEYS);
+        let groups = entries.chunks(MAX_CONCURRENT_KEYS);
         groups.then(move |group| join_all(group.into_iter().map(&read))).flat_map(stream::iter).boxed()
     }
 

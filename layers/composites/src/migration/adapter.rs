@@ -93,7 +93,7 @@ impl StorageAdapter for MigrationAdapter {
         // All requests of a group finish before its first entry is returned. Otherwise requests
         // would time out while the caller processes an entry and does not poll the stream.
         let stores = self.0.clone();
-        let groups = pairs.ready_chunks(MAX_GROUP).then(move |group| {
+        let groups = pairs.chunks(MAX_GROUP).then(move |group| {
             let stores = stores.clone();
             async move { visible_entries(&stores.overlay, group).await }
         });

@@ -122,7 +122,7 @@ impl Replica {
         };
         // All requests of a group finish before its first entry is returned. Otherwise requests
         // would time out while the caller processes an entry and does not poll the stream.
-        let groups = self.store.list(options).ready_chunks(MAX_CONCURRENT_REQUESTS);
+        let groups = self.store.list(options).chunks(MAX_CONCURRENT_REQUESTS);
         let entries = groups.then(move |group| join_all(group.into_iter().map(&resolve)));
         entries.flat_map(stream::iter).filter_map(|entry| ready(entry.transpose())).boxed()
     }

@@ -73,7 +73,7 @@ impl PartitionedList {
         let table = table.clone();
         // All requests of a group finish before its first entry is returned. Otherwise requests
         // would time out while the caller processes an entry and does not poll the stream.
-        let groups = pairs.ready_chunks(MAX_GROUP).then(move |group| visible_entries(table.clone(), group));
+        let groups = pairs.chunks(MAX_GROUP).then(move |group| visible_entries(table.clone(), group));
         groups.boxed()
     }
 

@@ -118,7 +118,7 @@ impl StorageAdapter for TieredAdapter {
         };
         // All requests of a group finish before its first entry is returned. Otherwise requests
         // would time out while the caller processes an entry and does not poll the stream.
-        let groups = self.0.hot.list(options).ready_chunks(MAX_CONCURRENT_REQUESTS);
+        let groups = self.0.hot.list(options).chunks(MAX_CONCURRENT_REQUESTS);
         let entries = groups.then(move |group| join_all(group.into_iter().map(&resolve)));
         entries.flat_map(stream::iter).filter_map(std::future::ready).boxed()
     }
