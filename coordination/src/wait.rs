@@ -12,7 +12,9 @@ use crate::outage::OutageLog;
 /// The time limit of a request.
 ///
 /// A request continues to wait during an outage of the store. It returns the transient error only
-/// if the outage lasts beyond its limit. Permanent errors are returned immediately.
+/// if the outage lasts beyond its limit. Permanent errors are returned immediately. A request for a
+/// lease or a lock [exceeds the limit](crate::Acquire) if that is necessary to replace a dead
+/// holder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub enum Wait {
     /// Does not wait.

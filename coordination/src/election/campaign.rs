@@ -53,8 +53,7 @@ impl<T> Campaign<T> {
         self
     }
 
-    /// Exceeds the time limit if that is necessary to replace a dead leader; see
-    /// [`Acquire::observe_holder`].
+    /// Works like [`Acquire::observe_holder`].
     pub fn observe_holder(mut self) -> Self {
         self.acquire = self.acquire.map(Acquire::observe_holder);
         self
@@ -66,7 +65,12 @@ impl<T> Campaign<T> {
         self
     }
 
-    /// Does not wait: returns `None` if another node leads.
+    pub(crate) fn without_observation(mut self) -> Self {
+        self.acquire = self.acquire.map(Acquire::without_observation);
+        self
+    }
+
+    /// Does not wait for a [live](Acquire) leader: returns `None` if another node leads.
     pub fn try_now(self) -> Campaign<Option<Leadership>> {
         self.wait(Wait::Try)
     }

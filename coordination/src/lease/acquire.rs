@@ -32,6 +32,11 @@ use crate::{Ttl, Wait, wait::without_limit};
 ///   that does not wait can also take a lease over. If the clock of the store was set forward
 ///   meanwhile, the old holder may still be running.
 ///
+/// If the store has no clock, or the clocks disagree, one read cannot show a dead holder. So at its
+/// time limit, a request observes a holder whose renewal is overdue by the clocks of the machines.
+/// It returns `None` as soon as the record changes, and acquires the lease after its time to live
+/// otherwise. Without that, one crash would block each run of a program that asks once.
+///
 /// # Errors
 /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the name is not valid, or the
 ///   record has another format.
@@ -89,14 +94,15 @@ struct AcquireOptions {
     key: Result<(String, Key)>,
     ttl: Ttl,
     wait: Wait,
-    /// The argument of `observe_holder_up_to`.
+    /// The argument of `observe_holder_up_to`. `None` observes no holder.
     observes_holder: Option<Duration>,
 }
 
 impl Acquire {
     pub(super) fn new(inner: Arc<LeasesInner>, key: Result<(String, Key)>) -> Self {
+        let observes_holder = Some(Duration::ZERO);
         let options =
-            AcquireOptions { inner, key, ttl: Ttl::default(), wait: Wait::Forever, observes_holder: None };
+            AcquireOptions { inner, key, ttl: Ttl::default(), wait: Wait::Forever, observes_holder };
         Self { options, returns: PhantomData }
     }
 }
@@ -108,15 +114,11 @@ impl<T> Acquire<T> {
         self
     }
 
-    /// Exceeds the time limit if that is necessary to replace a dead holder.
+    /// Lets [`try_now`](Self::try_now) also replace a holder that has only just died.
     ///
-    /// Use it in a process that makes one request and exits, such as the job of a timer. On a store
-    /// without [ages](leasehold_core::Metadata::age), a dead holder would block each of its runs.
-    ///
-    /// There, the request observes the record at its time limit. It returns `None` as soon as the
-    /// record changes, and acquires the lease after its time to live otherwise. After
-    /// [`within`](Self::within), it does that only if the renewal is overdue by the clocks of the
-    /// machines. Other stores need it only if their clock disagrees with those.
+    /// On a store without [ages](leasehold_core::Metadata::age), the request then observes each
+    /// holder, and not only one whose renewal is overdue. A live one delays it until its next
+    /// renewal.
     pub fn observe_holder(self) -> Self {
         self.observe_holder_up_to(Duration::MAX)
     }
@@ -130,7 +132,13 @@ impl<T> Acquire<T> {
         self
     }
 
-    /// Does not wait: returns `None` if another node holds the lease.
+    /// Keeps the time limit also if the holder seems dead, for a caller that asks again.
+    pub(crate) fn without_observation(mut self) -> Self {
+        self.options.observes_holder = None;
+        self
+    }
+
+    /// Does not wait for a live holder: returns `None` if another node holds the lease.
     pub fn try_now(self) -> Acquire<Option<Lease>> {
         self.wait(Wait::Try)
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::{StreamExt, TryStreamExt, future::ready, stream};
 use leasehold_core::{ProcessStatus, Result, Version};
 
-use super::{Leases, record::Record};
+use super::{Leases, machine::ObservedRecord, record::Record};
 use crate::{
     Ttl, Wait,
     age::unix_millis,
@@ -100,11 +100,17 @@ impl Suspect {
     /// Returns `None` if the lease needs no observation.
     async fn find(leases: &Leases, name: String, suspects: Suspects) -> Result<Option<Self>> {
         let environment = leases.store().environment();
+        let now_ms = || unix_millis(environment.clock.wall());
+        // The request has just read most holders. One that has written recently is alive.
+        let is_recent = |last: ObservedRecord| !is_suspect(&last.record, None, suspects, now_ms());
+        if leases.last_observed(&name).is_some_and(is_recent) {
+            return Ok(None);
+        }
         let Some((record, age)) = retry_transient(environment, || leases.record_internal(&name)).await?
         else {
             return Ok(None);
         };
-        if !is_suspect(&record, age, suspects, unix_millis(environment.clock.wall()))
+        if !is_suspect(&record, age, suspects, now_ms())
             || leases.process_status(record.process.as_deref()).await == ProcessStatus::Running
         {
             return Ok(None);
@@ -127,7 +133,11 @@ impl Suspect {
 fn is_suspect(record: &Record, by_store: Option<Duration>, suspects: Suspects, now_ms: u64) -> bool {
     let by_machines = record.written_ms.map(|time| Duration::from_millis(now_ms.saturating_sub(time)));
     match by_store {
-        None => record.ttl.get() <= suspects.max_ttl || by_machines.is_none_or(|age| age > record.ttl.get()),
+        // A time in the future would otherwise protect a dead holder whose clock was fast.
+        None => {
+            let is_overdue = |time: u64| Duration::from_millis(now_ms.abs_diff(time)) > record.ttl.get();
+            record.ttl.get() <= suspects.max_ttl || record.written_ms.is_none_or(is_overdue)
+        }
         // The two ages disagree, or a request would have used them.
         Some(age) => age.max(by_machines.unwrap_or_default()) > record.ttl.takeover_delay() + AGE_MARGIN,
     }

@@ -38,7 +38,7 @@ pub(super) struct LockOptions {
     pub(super) mode: LockMode,
     pub(super) wait: Wait,
     pub(super) fair: bool,
-    pub(super) observes_holder: Option<Duration>,
+    pub(super) max_observed_ttl: Duration,
 }
 
 impl LockOptions {
@@ -88,10 +88,10 @@ struct LockAcquisition {
 impl LockAcquisition {
     /// Returns `None` if the request does not wait, and its first read shows that the lock is held.
     async fn start(options: LockOptions) -> Result<Option<Self>> {
-        let LockOptions { inner, owner, name, mode, wait, fair, observes_holder } = options;
+        let LockOptions { inner, owner, name, mode, wait, fair, max_observed_ttl } = options;
         let record = inner.record(&name)?;
         let store = inner.store();
-        let mut checks = SessionChecks::new(inner.clone(), wait, observes_holder);
+        let mut checks = SessionChecks::new(inner.clone(), wait, max_observed_ttl);
         let mut waiter = DeadlineWaiter::of_key(store, record.key(), wait);
         if !first_read(&inner, &record, mode, wait, &mut checks).await? {
             return Ok(None);

@@ -53,13 +53,19 @@ struct MultiLockOptions {
     names: Vec<String>,
     wait: Wait,
     fair: bool,
-    observes_holder: Option<Duration>,
+    max_observed_ttl: Duration,
 }
 
 impl MultiLockRequest {
     pub(super) fn new(inner: Arc<LocksInner>, owner: Arc<Owner>, names: Vec<String>) -> Self {
-        let options =
-            MultiLockOptions { inner, owner, names, wait: Wait::Forever, fair: false, observes_holder: None };
+        let options = MultiLockOptions {
+            inner,
+            owner,
+            names,
+            wait: Wait::Forever,
+            fair: false,
+            max_observed_ttl: Duration::ZERO,
+        };
         Self { options, returns: PhantomData }
     }
 }
@@ -71,19 +77,19 @@ impl<T> MultiLockRequest<T> {
         self
     }
 
-    /// Exceeds the time limit if that is necessary to replace a dead holder; see
-    /// [`Acquire::observe_holder`](crate::Acquire::observe_holder).
+    /// Works like [`Acquire::observe_holder`](crate::Acquire::observe_holder).
     pub fn observe_holder(self) -> Self {
         self.observe_holder_up_to(Duration::MAX)
     }
 
     /// Works like [`Acquire::observe_holder_up_to`](crate::Acquire::observe_holder_up_to).
     pub fn observe_holder_up_to(mut self, max_ttl: Duration) -> Self {
-        self.options.observes_holder = Some(max_ttl);
+        self.options.max_observed_ttl = max_ttl;
         self
     }
 
-    /// Does not wait: returns `None` if one of the locks is not free.
+    /// Does not wait for a [live](crate::Acquire) holder: returns `None` if one of the locks is not
+    /// free.
     pub fn try_now(self) -> MultiLockRequest<Option<Vec<Lock>>> {
         self.wait(Wait::Try)
     }
@@ -139,8 +145,8 @@ impl MultiLockOptions {
                     wait => wait,
                 };
                 let (inner, owner) = (self.inner.clone(), self.owner.clone());
-                let (mode, fair, observes_holder) = (LockMode::Exclusive, self.fair, self.observes_holder);
-                let options = LockOptions { inner, owner, name, mode, wait, fair, observes_holder };
+                let (mode, fair, max_observed_ttl) = (LockMode::Exclusive, self.fair, self.max_observed_ttl);
+                let options = LockOptions { inner, owner, name, mode, wait, fair, max_observed_ttl };
                 match options.acquire().await {
                     Ok(Some(lock)) => locks.push(lock),
                     Ok(None) => {

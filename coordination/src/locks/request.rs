@@ -92,7 +92,8 @@ pub struct LockRequest<T = Lock> {
 impl LockRequest {
     pub(super) fn new(inner: Arc<LocksInner>, owner: Arc<Owner>, name: &str, mode: LockMode) -> Self {
         let (name, wait) = (name.to_owned(), Wait::Forever);
-        let options = LockOptions { inner, owner, name, mode, wait, fair: false, observes_holder: None };
+        let options =
+            LockOptions { inner, owner, name, mode, wait, fair: false, max_observed_ttl: Duration::ZERO };
         Self { options, returns: PhantomData }
     }
 }
@@ -108,19 +109,18 @@ impl<T> LockRequest<T> {
         self
     }
 
-    /// Exceeds the time limit if that is necessary to replace a dead holder; see
-    /// [`Acquire::observe_holder`](crate::Acquire::observe_holder).
+    /// Works like [`Acquire::observe_holder`](crate::Acquire::observe_holder).
     pub fn observe_holder(self) -> Self {
         self.observe_holder_up_to(Duration::MAX)
     }
 
     /// Works like [`Acquire::observe_holder_up_to`](crate::Acquire::observe_holder_up_to).
     pub fn observe_holder_up_to(mut self, max_ttl: Duration) -> Self {
-        self.options.observes_holder = Some(max_ttl);
+        self.options.max_observed_ttl = max_ttl;
         self
     }
 
-    /// Does not wait: returns `None` if the lock is not free.
+    /// Does not wait for a [live](crate::Acquire) holder: returns `None` if the lock is not free.
     pub fn try_now(self) -> LockRequest<Option<Lock>> {
         self.wait(Wait::Try)
     }

@@ -123,7 +123,7 @@ pub(crate) struct ExpiredSession(Lease);
 /// One read without content, and one put when the session has expired.
 pub(crate) async fn fence(leases: &Leases, id: &str, ttl: Ttl) -> Result<Option<ExpiredSession>> {
     // Acquiring the lease of the session makes all later renewals fail.
-    let lease = leases.acquire_internal(name(id)).ttl(ttl).try_now().await?;
+    let lease = leases.acquire_internal(name(id)).ttl(ttl).without_observation().try_now().await?;
     Ok(lease.map(ExpiredSession))
 }
 

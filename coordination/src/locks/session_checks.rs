@@ -22,8 +22,6 @@ const MAX_QUEUE_READS: usize = 2 * SHORT_QUEUE;
 pub(super) struct SessionChecks {
     inner: Arc<LocksInner>,
     wait: Wait,
-    /// The monotonic time after which the request must not observe a session.
-    deadline: Option<Duration>,
     suspects: Suspects,
     /// Expired sessions of other processes whose claims are still in the record.
     pub(super) expired: ExpiredSessions,
@@ -33,11 +31,9 @@ pub(super) struct SessionChecks {
 }
 
 impl SessionChecks {
-    pub(super) fn new(inner: Arc<LocksInner>, wait: Wait, observes_holder: Option<Duration>) -> Self {
-        let now = inner.store().environment().clock.monotonic();
-        let deadline = wait.deadline(now).filter(|_| observes_holder.is_none());
-        let suspects = Suspects::after(wait, observes_holder.unwrap_or_default());
-        Self { inner, wait, deadline, suspects, expired: Vec::new(), queue_read_at: None, observation: None }
+    pub(super) fn new(inner: Arc<LocksInner>, wait: Wait, max_observed_ttl: Duration) -> Self {
+        let suspects = Suspects::after(wait, max_observed_ttl);
+        Self { inner, wait, suspects, expired: Vec::new(), queue_read_at: None, observation: None }
     }
 
     fn now(&self) -> Duration {
@@ -89,21 +85,18 @@ impl SessionChecks {
         expiries.filter(|expiry| *expiry > now).min()
     }
 
-    /// Observes the other sessions in `state`, if the time limit allows that. Returns `true` as
-    /// soon as one has expired.
+    /// Observes the other sessions in `state` that may be dead. Returns `true` as soon as one has
+    /// expired.
     ///
     /// Later calls continue with the sessions of the first one, so they end.
     pub(super) async fn observe(&mut self, state: &LockState, own: Option<&Claim>) -> Result<bool> {
-        if self.deadline.is_some_and(|deadline| self.now() >= deadline) {
-            return Ok(false);
-        }
         let observation = match &mut self.observation {
             Some(observation) => observation,
             None => {
                 let queued = if self.wait == Wait::Try { state.queue.len() } else { MAX_QUEUE_READS };
                 let claims = state.claims().take(state.holders.len() + queued);
                 let names = sessions(claims, own).iter().map(|id| session::name(id)).collect();
-                let start = Observation::start(&self.inner.leases, names, self.suspects, self.deadline);
+                let start = Observation::start(&self.inner.leases, names, self.suspects, None);
                 self.observation.insert(Box::pin(start).await?)
             }
         };

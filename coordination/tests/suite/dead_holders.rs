@@ -18,11 +18,18 @@ struct Host {
     bucket: Bucket,
     clock: TokioClock,
     networks: Vec<FaultInjection>,
+    /// Whether requests call `observe_holder`.
+    observes_all: bool,
 }
 
 impl Host {
     fn new(has_ages: bool) -> Self {
-        Self { bucket: Bucket::with_ages(has_ages), clock: TokioClock::new(), networks: Vec::new() }
+        Self {
+            bucket: Bucket::with_ages(has_ages),
+            clock: TokioClock::new(),
+            networks: Vec::new(),
+            observes_all: false,
+        }
     }
 
     fn start(&mut self) -> (Store, Node) {
@@ -61,20 +68,20 @@ async fn request(host: &mut Host, kind: &str, wait: Wait, held: &mut Vec<Box<dyn
     fn boxed<T: Send + 'static>(result: leasehold_core::Result<Option<T>>) -> Option<Box<dyn Send>> {
         result.unwrap().map(|held| Box::new(held) as _)
     }
-    let (store, node) = host.start();
+    let ((store, node), observes_all) = (host.start(), host.observes_all);
     let locks = Locks::connect(store.clone(), node.clone()).deferred().await.unwrap();
+    macro_rules! send {
+        ($request:expr) => {{
+            let request = $request.wait(wait);
+            boxed(if observes_all { request.observe_holder() } else { request }.await)
+        }};
+    }
     let won = match kind {
-        "lease" => {
-            let leases = Leases::connect(store, node).await.unwrap();
-            boxed(leases.acquire("job").wait(wait).observe_holder().await)
-        }
-        "election" => {
-            let elections = Elections::connect(store, node).await.unwrap();
-            boxed(elections.campaign("job").wait(wait).observe_holder().await)
-        }
-        "lock" => boxed(locks.exclusive("job").wait(wait).observe_holder().await),
-        "semaphore" => boxed(locks.semaphore("job", 1).wait(wait).observe_holder().await),
-        _ => boxed(locks.all(["a", "b"]).wait(wait).observe_holder().await),
+        "lease" => send!(Leases::connect(store, node).await.unwrap().acquire("job")),
+        "election" => send!(Elections::connect(store, node).await.unwrap().campaign("job")),
+        "lock" => send!(locks.exclusive("job")),
+        "semaphore" => send!(locks.semaphore("job", 1)),
+        _ => send!(locks.all(["a", "b"])),
     };
     won.map(|won| held.push(won)).is_some()
 }
@@ -84,7 +91,7 @@ const KINDS: [&str; 5] = ["lease", "election", "lock", "semaphore", "several loc
 #[tokio::test(start_paused = true)]
 async fn single_try_replaces_only_a_dead_holder() {
     for kind in KINDS {
-        let (mut host, mut held) = (Host::new(false), Vec::new());
+        let (mut host, mut held) = (Host { observes_all: true, ..Host::new(false) }, Vec::new());
         assert!(request(&mut host, kind, Wait::Try, &mut held).await);
         let (won, time) = timed(request(&mut host, kind, Wait::Try, &mut held)).await;
         assert!(!won && time < TTL / 2, "{kind}: {time:?}");
@@ -97,8 +104,8 @@ async fn single_try_replaces_only_a_dead_holder() {
 
 #[tokio::test(start_paused = true)]
 async fn short_wait_is_exceeded_only_for_a_dead_holder() {
-    for kind in KINDS {
-        let (mut host, mut held, wait) = (Host::new(false), Vec::new(), Wait::For(SECOND));
+    for (kind, wait) in KINDS.into_iter().flat_map(|kind| [(kind, Wait::Try), (kind, Wait::For(SECOND))]) {
+        let (mut host, mut held) = (Host::new(false), Vec::new());
         assert!(request(&mut host, kind, wait, &mut held).await);
         let (won, time) = timed(request(&mut host, kind, wait, &mut held)).await;
         assert!(!won && time < SECOND * 3 / 2, "{kind}: {time:?}");
@@ -108,6 +115,19 @@ async fn short_wait_is_exceeded_only_for_a_dead_holder() {
         let (won, time) = timed(request(&mut host, kind, wait, &mut held)).await;
         assert!(won && (TTL..TTL + 2 * SECOND).contains(&time), "{kind}: {time:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn dead_holder_with_a_time_in_the_future_is_replaced() {
+    let mut host = Host::new(false);
+    let (store, node) = host.start();
+    let _lease = Leases::connect(store, node).await.unwrap().acquire("job").await.unwrap();
+    host.kill_all();
+    let (store, _) = host.start();
+    let mut record: serde_json::Value = store.get_json("_locks/job").await.unwrap().unwrap();
+    record["written_ms"] = (record["written_ms"].as_u64().unwrap() + 86_400_000).into();
+    store.put_json("_locks/job", &record).await.unwrap();
+    assert!(request(&mut host, "lease", Wait::Try, &mut Vec::new()).await);
 }
 
 #[tokio::test(start_paused = true)]
@@ -157,7 +177,7 @@ async fn only_live_claims_fix_the_number_of_permits() {
         host.kill_all();
         sleep(2 * TTL).await;
         let (brief, time) = timed(host.locks().await.exclusive("job").within(SECOND)).await;
-        assert!(brief.is_ok() == has_ages && time < SECOND, "{time:?}");
+        assert!(brief.is_ok() && (time < SECOND) == has_ages, "{time:?}");
         drop(brief);
         sleep(SECOND).await;
         host.locks().await.semaphore("job", 3).await.unwrap().release().await.unwrap();

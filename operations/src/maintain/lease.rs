@@ -31,8 +31,7 @@ pub(super) async fn acquire(stack: &Stack, store: &Store) -> Result<Turn> {
         Err(error) if matches!(error.kind(), ErrorKind::Unsupported(_)) => return Ok(Turn::Unsupported),
         leases => leases?,
     };
-    let request = leases.acquire(MAINTENANCE_LEASE).ttl(Ttl::new(TTL)?).try_now();
-    if let Some(lease) = request.observe_holder_up_to(Duration::ZERO).await? {
+    if let Some(lease) = leases.acquire(MAINTENANCE_LEASE).ttl(Ttl::new(TTL)?).try_now().await? {
         return Ok(Turn::Own(lease));
     }
     let view = leases.observe(MAINTENANCE_LEASE).await.ok().flatten();

@@ -29,7 +29,7 @@ pub(super) async fn resume_after(
         () = Box::pin(taken(&leases, ttl, shard, token)) => return,
     }
     // Without a lease, the next round of the balancer replaces the shard, or reports the error.
-    if let Ok(Some(lease)) = leases.acquire(lease_name(shard)).ttl(ttl).try_now().await
+    if let Ok(Some(lease)) = leases.acquire(lease_name(shard)).ttl(ttl).without_observation().try_now().await
         && let Some(balancer) = balancer.upgrade()
     {
         balancer.events.push(ShardEvent::Assigned(balancer.add_shard(shard, lease, false)));
