@@ -71,7 +71,6 @@ mod tokio_clock;
 mod ttl;
 mod wait;
 mod watch;
-mod window;
 
 pub use election::{Elections, Leadership};
 pub use fenced::{Cell, FencedList, FencedPut, FencedRecord, FencedStore};

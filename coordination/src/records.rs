@@ -8,13 +8,11 @@ pub use crate::{
     membership::record::heartbeat_key,
     periodic_run::{PeriodicRun, RunStart},
     sequences::floor::STORE_FLOOR,
+    shards::counts::{SHARD_COUNTS, restore_shard_counts},
 };
 
 /// The folder of the records that name the host of each shard's data.
 pub const SHARD_DATA: &str = "_cluster/shard-data/";
-
-/// The record of the numbers of shards, without which cells cannot pass to their new shards.
-pub const SHARD_COUNTS: &str = "_cluster/shard-counts";
 
 /// Returns the folders of locks, elections and members, each with a final slash.
 pub fn folders() -> [String; 3] {

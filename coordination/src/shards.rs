@@ -31,7 +31,7 @@
 mod assignments;
 mod candidate;
 mod coordinator;
-mod counts;
+pub(crate) mod counts;
 mod events;
 mod failures;
 mod guard;
@@ -64,6 +64,10 @@ pub use planner::plan;
 pub use router::{Forwarded, LocalShard, Route, RouterStatus, ShardRouter, StartShardRouter};
 pub use routes::{Peer, Routes};
 pub use shard::{Shard, ShardId, ShardState};
+
+/// The limit of the concurrent requests of one task. With 30 ms for each, it reads the leases of
+/// 4,096 shards in a second.
+const MAX_CONCURRENT_REQUESTS: usize = 128;
 
 /// Returns the owners of all shards in `store`, for display and command lines.
 ///

@@ -4,6 +4,7 @@
 //! `draft` is the value that their functions change.
 
 mod draft;
+mod finite;
 mod group;
 mod lru;
 mod table;
@@ -38,8 +39,7 @@ use super::{header::internal_record, store::FencedStore};
 /// - A value has at most 8 MiB of JSON, and each put writes all of it.
 /// - Up to 16,384 calls can wait for one cell. Further ones fail with
 ///   [`Throttled`](ErrorKind::Throttled).
-/// - The cell has what its JSON parses back to. So skipped fields are reset after each update, and
-///   `Some(f64::NAN)` becomes `None`.
+/// - The cell has what its JSON parses back to. So skipped fields are reset after each update.
 /// - The cell notices each fenced write of its ownership. It notices a change by another program,
 ///   such as a restore, only when it writes or loads the value.
 ///

@@ -15,8 +15,9 @@ use super::{
     cell::{Cells, OwnedCells},
     header::Header,
     queue::WriteQueues,
+    read_limit::ReadLimit,
 };
-use crate::{Token, call::read_with_timeout, lease::validity::Validity, window::SharedWindow};
+use crate::{Token, call::read_with_timeout, lease::validity::Validity};
 
 /// The maximum number of attempts of a write, if other handles of the holder write the same key.
 pub(super) const MAX_ATTEMPTS: u32 = 100;
@@ -86,7 +87,7 @@ pub struct FencedStore {
     /// `None` if cells can have any name.
     pub(super) placement: Option<Arc<Placement>>,
     /// Limits the reads while it exists.
-    pub(super) window: Weak<SharedWindow>,
+    pub(super) read_limit: Weak<ReadLimit>,
 }
 
 /// Returns the other leases from which a cell with this name may pass to the holder, or an error if
@@ -123,9 +124,9 @@ impl FencedStore {
         validity: Arc<Validity>,
         cells: &OwnedCells,
     ) -> Self {
-        let (sealed, queues, placement, window) = Default::default();
+        let (sealed, queues, placement, read_limit) = Default::default();
         let (lease, validity, cells) = (lease.into(), Some(validity), cells.handle());
-        Self { store, lease, token, validity, sealed, queues, cells, placement, window }
+        Self { store, lease, token, validity, sealed, queues, cells, placement, read_limit }
     }
 
     /// Returns this store with a cache that other holders on the same [`Store`] use, too.
@@ -141,11 +142,11 @@ impl FencedStore {
         Self { placement: Some(Arc::new(placement)), ..self }
     }
 
-    /// Returns this store with a limit of its reads, which ends when `window` is dropped.
+    /// Returns this store with a limit of its reads, which ends when `read_limit` is dropped.
     ///
     /// That limits its puts, too, because the first put of a key follows a read.
-    pub(crate) fn with_window(self, window: &Arc<SharedWindow>) -> Self {
-        Self { window: Arc::downgrade(window), ..self }
+    pub(crate) fn with_read_limit(self, read_limit: &Arc<ReadLimit>) -> Self {
+        Self { read_limit: Arc::downgrade(read_limit), ..self }
     }
 
     /// Returns a fenced store for the keys under `name`; see [`Store::namespace`].
@@ -283,10 +284,10 @@ impl FencedStore {
 
     /// Reads a record of this lease without a newer fencing token, or one of `former_leases`.
     pub(super) async fn read_uncached(&self, key: &Key, former_leases: &[String]) -> Result<CurrentValue> {
-        let read = match self.window.upgrade() {
-            Some(window) => {
+        let read = match self.read_limit.upgrade() {
+            Some(read_limit) => {
                 let (clock, store, key) = (self.store.environment().clock.clone(), self.clone(), key.clone());
-                window.send(clock, Box::pin(async move { store.read(&key).await })).await
+                read_limit.send(clock, Box::pin(async move { store.read(&key).await })).await
             }
             None => self.read(key).await,
         };

@@ -1,12 +1,14 @@
 //! The record of the numbers of shards that a cluster has had.
 
-use leasehold_core::{Error, Key, Result, Store};
+use std::collections::BTreeSet;
+
+use leasehold_core::{Error, Json, Key, Result, Store};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    cas_record::{CasRecord, State, Transition},
-    records::SHARD_COUNTS,
-};
+use crate::cas_record::{CasRecord, State, Transition};
+
+/// The key of the record. Without it, cells cannot pass to their new shards.
+pub const SHARD_COUNTS: &str = "_cluster/shard-counts";
 
 /// The number of shards with which a node joins, and the one that it may replace.
 #[derive(Clone, Copy, Debug)]
@@ -19,7 +21,7 @@ pub(super) struct Count {
 struct Counts {
     /// `None` if no node has recorded its number.
     present: Option<u32>,
-    former: Vec<u32>,
+    former: BTreeSet<u32>,
 }
 
 impl State for Counts {
@@ -37,7 +39,9 @@ impl Counts {
     /// Makes `count` the present number, and returns the former ones.
     fn change_to(&mut self, Count { shards, replaces }: Count) -> Result<Transition<Vec<u32>>> {
         match self.present {
-            Some(present) if present == shards => return Ok(Transition::Keep(self.former.clone())),
+            Some(present) if present == shards => {
+                return Ok(Transition::Keep(self.former.iter().copied().collect()));
+            }
             Some(present) if replaces != Some(present) => {
                 return Err(Error::invalid_input(format!(
                     "the cluster has {present} shards, and this node {shards}; use {present}, or stop all nodes \
@@ -46,10 +50,10 @@ impl Counts {
             }
             _ => {}
         }
-        self.former.extend(replaces.filter(|count| !self.former.contains(count)));
-        self.former.retain(|count| *count != shards);
+        self.former.extend(replaces);
+        self.former.remove(&shards);
         self.present = Some(shards);
-        Ok(Transition::Write(self.former.clone()))
+        Ok(Transition::Write(self.former.iter().copied().collect()))
     }
 }
 
@@ -73,6 +77,27 @@ impl CheckedCount {
     }
 }
 
+/// Adds the numbers of the `saved` record to the one at `key`, whose present number stays.
+///
+/// # Errors
+/// `Corrupt` if one of them is damaged, and the errors of the store.
+pub async fn restore_shard_counts(store: &Store, key: Key, saved: &[u8]) -> Result<()> {
+    #[derive(Deserialize)]
+    struct Saved {
+        state: Counts,
+    }
+    let Saved { state: saved } = Json::from_bytes(saved)?;
+    let record = CasRecord::<Counts>::new(store.clone(), key);
+    let merge = |counts: &mut Counts| {
+        let before = counts.clone();
+        counts.present = counts.present.or(saved.present);
+        counts.former.extend(saved.former.iter().chain(&saved.present));
+        counts.former.retain(|count| Some(*count) != counts.present);
+        Ok(if *counts == before { Transition::Keep(()) } else { Transition::Write(()) })
+    };
+    record.change(merge).await
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -81,7 +106,7 @@ mod tests {
     #[test]
     fn counts_format_matches_the_sample() {
         assert_stored_as(
-            &Counts { present: Some(16), former: vec![4, 8] },
+            &Counts { present: Some(16), former: [4, 8].into() },
             r#"{"present":16,"former":[4,8]}"#,
         );
     }

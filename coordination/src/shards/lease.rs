@@ -7,6 +7,7 @@ mod rounds;
 mod routes;
 mod schedule;
 mod search;
+mod window;
 
 use std::{fmt, future::IntoFuture, sync::Arc, time::Duration};
 

@@ -20,7 +20,7 @@ use leasehold_testkit::callers::{across_runtimes, outside_tokio};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{
-    task::yield_now,
+    sync::mpsc::unbounded_channel,
     time::{Instant, sleep},
 };
 
@@ -117,6 +117,8 @@ async fn updates_during_a_put_share_the_next_one() {
 struct Account {
     entries: Vec<String>,
     rate: f64,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    limits: Vec<Option<f32>>,
 }
 
 #[tokio::test(start_paused = true)]
@@ -130,6 +132,7 @@ async fn failed_updates_spare_the_others_of_their_put() {
                 "fails" => return Err(Error::conflict("no")),
                 "panics" => resume_unwind(Box::new(())),
                 "NaN" => account.rate = f64::NAN,
+                "infinite" => account.limits.push(Some(f32::INFINITY)),
                 "large" => account.entries.push("x".repeat(8 << 20)),
                 _ => account.rate = 0.5,
             }
@@ -137,10 +140,10 @@ async fn failed_updates_spare_the_others_of_their_put() {
         });
         result.await.map_err(|error| (error.kind(), error.is_indeterminate()))
     };
-    let results = join_all(["a", "fails", "panics", "NaN", "b", "large", "c"].map(update)).await;
+    let results = join_all(["a", "fails", "panics", "NaN", "b", "large", "infinite", "c"].map(update)).await;
     let [conflict, panic, invalid] =
         [ErrorKind::Conflict, ErrorKind::Unexpected, ErrorKind::InvalidInput].map(|kind| Err((kind, false)));
-    assert_eq!(results, [Ok(1), conflict, panic, invalid, Ok(2), invalid, Ok(3)]);
+    assert_eq!(results, [Ok(1), conflict, panic, invalid, Ok(2), invalid, invalid, Ok(3)]);
     assert_eq!(world.stored().await.unwrap(), r#"{"entries":["a","b","c"],"rate":0.5}"#);
     assert_eq!(world.requests(), (1, 1));
 }
@@ -320,12 +323,12 @@ async fn cancelled_and_stalled_callers_delay_no_other() {
     count(&cell).await;
     let [mut cancelled, mut stalled] = [&cell; 2].map(|cell| Box::pin(increment(cell)));
     assert!((&mut cancelled).now_or_never().is_none() && (&mut stalled).now_or_never().is_none());
-    yield_now().await;
+    sleep(Duration::from_millis(1)).await;
     drop(cancelled);
     // This one is cancelled before its function runs.
     assert!(increment(&cell).now_or_never().is_none());
     let start = Instant::now();
-    assert_eq!((increment(&cell).await.unwrap(), start.elapsed()), (3, LATENCY * 2));
+    assert_eq!((increment(&cell).await.unwrap(), start.elapsed()), (3, Duration::from_millis(59)));
     assert_eq!(stalled.await.unwrap(), 2);
 }
 
@@ -338,17 +341,31 @@ fn cell_works_across_runtimes_and_without_one() {
         let cell =
             lock.fenced(store.layer(FaultInjection::new().latency(LATENCY))).unwrap().cell("k").unwrap();
         count(&cell).await;
+        let (run, mut runs) = unbounded_channel();
+        let update = cell.update(move |count| run.send(()).map(|()| *count += 1));
         // The task of the cell sends its put, and stays in this runtime.
         tokio::select! {
             biased;
-            result = increment(&cell) => panic!("the put has no latency: {result:?}"),
-            () = async { yield_now().await; yield_now().await } => {}
+            result = update => panic!("the put has no latency: {result:?}"),
+            _ = runs.recv() => {}
         }
         (locks, lock, cell)
     };
     across_runtimes(start, async |(_locks, _lock, cell), _| {
         assert_eq!(increment(&cell).await.unwrap(), 2);
         assert_eq!(outside_tokio(async || increment(&cell).await).unwrap(), 3);
+    });
+}
+
+#[test]
+fn call_without_a_runtime_leaves_no_task() {
+    outside_tokio(async || {
+        let (locks, data) = (Store::new(Memory::new()), Store::new(Memory::new()));
+        let lease = take(&connect(&locks, "a").await, "l").await;
+        let cell = lease.fenced(data.clone()).cell("k").unwrap();
+        assert_eq!((count(&cell).await, increment(&cell).await.unwrap()), (0, 1));
+        drop(cell);
+        assert_eq!(Arc::strong_count(data.adapter()), 1);
     });
 }
 
@@ -360,7 +377,8 @@ async fn calls_beyond_the_limit_of_the_queue_do_nothing() {
     assert!(calls.iter_mut().all(|call| call.now_or_never().is_none()));
     let error = increment(&cell).await.unwrap_err();
     assert!(error.kind() == ErrorKind::Throttled && error.is_retryable());
-    assert_eq!((calls.pop().unwrap().await.unwrap(), world.requests()), (16_384, (1, 1)));
+    drop(calls.remove(0));
+    assert_eq!((increment(&cell).await.unwrap(), world.requests()), (16_384, (1, 1)));
 }
 
 /// Accepts one put in a second, as R2 does for a key.

@@ -1,7 +1,12 @@
 //! The limit of the requests of all loads of a router.
 
 use futures_util::{StreamExt, future::join_all, stream};
+use leasehold_coordination::{
+    Node,
+    shards::{LeaderCoordinator, ShardRouter},
+};
 use leasehold_core::Result;
+use leasehold_layers::FaultInjection;
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -32,7 +37,7 @@ async fn loads_that_list_do_not_starve_the_renewals() {
     sleep(300 * SECOND).await;
     assert_eq!(routers.iter().map(|router| router.status().ready.len()).sum::<usize>(), 256);
     let longest_wait = service.bucket.take_requests().longest_wait;
-    assert!(longest_wait < 2 * SECOND, "{longest_wait:?}");
+    assert!(longest_wait < 3 * SECOND, "{longest_wait:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -52,4 +57,19 @@ async fn limit_of_a_load_spares_nested_reads_and_later_requests() {
     let reads = (0..1000).map(|number| shard.state().get(format!("c{number}")));
     assert!(join_all(reads).await.iter().all(Result::is_ok));
     assert!(start.elapsed() < SECOND / 10, "{:?}", start.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn loads_from_a_distant_store_use_the_whole_limit() {
+    let service = Service::new(Kind::Leader, 1, Bucket::default());
+    let (store, node) = (service.store(), Node::new("a").unwrap());
+    let network = FaultInjection::new().latency(SECOND / 2).with_environment(store.environment().clone());
+    let shards = LeaderCoordinator::join(store.clone(), node, 1).await.unwrap();
+    let start = ShardRouter::start(shards, store.layer(network)).load(async |shard| {
+        let start = Instant::now();
+        join_all((0..2560).map(|number| shard.store().get(number.to_string()))).await;
+        Ok(start.elapsed())
+    });
+    let time = *local(&start.await).await.state();
+    assert!((5 * SECOND..9 * SECOND).contains(&time), "{time:?}");
 }

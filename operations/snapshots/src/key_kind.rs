@@ -50,6 +50,8 @@ pub(crate) enum KeyKind {
     ClusterId,
     /// The location of the data of a shard. A restore never replaces it.
     Location,
+    /// The numbers of shards that a cluster has had. A restore only adds to them.
+    ShardCounts,
     /// A segment of a log. It is saved like a value, and restored only with its log.
     LogSegment,
     /// The settings of a log. The snapshot has the archive of the log under this key.
@@ -74,7 +76,7 @@ impl KeyKind {
         let Some(namespace) = SequenceRecord::namespace_of(key) else { return Self::Value };
         match &key[namespace.len()..] {
             CLUSTER_ID => Self::ClusterId,
-            SHARD_COUNTS => Self::Value,
+            SHARD_COUNTS => Self::ShardCounts,
             record if record.starts_with(LOCATIONS) => Self::Location,
             _ if let Some(sequence) = SequenceRecord::at(key) => Self::Sequence(sequence),
             _ if namespace.is_empty() || InternalFolder::of(namespace).is_some() => Self::Excluded,
@@ -92,12 +94,14 @@ impl KeyKind {
     }
 }
 
-/// Returns `true` for the floor of ids as `Encrypt` or `Verify` has stored it.
+/// Returns `true` for the floor of ids or the numbers of shards, as `Encrypt` or `Verify` has
+/// stored them.
 ///
-/// Each recovery writes a floor, also in a store without ids. A job without the layer copies it
-/// like a value, and the adoption after a restore raises it.
-pub(crate) fn is_opaque_floor(key: &str, frame: Option<Frame>) -> bool {
-    frame.is_some_and(Frame::changes_records) && SequenceRecord::at(key).is_some_and(|it| it.is_unknown())
+/// A job without the layer copies them if they are missing. Each recovery writes a floor, also in a
+/// store without ids, and the adoption after a restore raises it.
+pub(crate) fn is_opaque_record(key: &str, frame: Option<Frame>) -> bool {
+    let is_floor = || SequenceRecord::at(key).is_some_and(|it| it.is_unknown());
+    frame.is_some_and(Frame::changes_records) && (is_floor() || KeyKind::of(key) == KeyKind::ShardCounts)
 }
 
 /// Returns `true` if `key` has a lock in a namespace, or may have one that `store` cannot decode.

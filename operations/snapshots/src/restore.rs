@@ -24,7 +24,7 @@ use crate::{
     frames::check_destination,
     groups::{MAX_CONCURRENT_GROUPS, MAX_CONCURRENT_VALUES, group},
     index::{SavedValue, read_index, without_reserved},
-    key_kind::{KeyKind, is_opaque_floor},
+    key_kind::{KeyKind, is_opaque_record},
     limits::{Unfit, check_fits},
     logs::LogRestore,
     overwrite::Overwrite,
@@ -243,7 +243,7 @@ impl Restore {
         let prefix = self.prefix.clone();
         let is_restored = move |value: &SavedValue| {
             value.key.starts_with(&prefix)
-                && (KeyKind::of(&value.key).is_value() || is_opaque_floor(&value.key, value.frame))
+                && (KeyKind::of(&value.key).is_value() || is_opaque_record(&value.key, value.frame))
         };
         read_index(&self.repository, &self.snapshot)
             .try_filter(move |value| ready(is_restored(value)))
@@ -364,7 +364,7 @@ impl Restore {
         // The role, the age and the ids of a namespace must not go back in time.
         if is_equal
             || InternalFolder::Leasehold.contains(&value.key)
-            || is_opaque_floor(&value.key, value.frame)
+            || is_opaque_record(&value.key, value.frame)
         {
             stats.lock().unchanged += u64::from(KeyKind::of(&value.key).is_value());
         } else if self.overwrite.applies(&self.destination, &value, is_damaged).await? {

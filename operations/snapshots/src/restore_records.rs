@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use leasehold_coordination::{IdSkip, SequenceRecord};
+use leasehold_coordination::{IdSkip, SequenceRecord, records::restore_shard_counts};
 use leasehold_core::{
     Bytes, Capability, Error, ErrorKind, Key, Result, Store, pair_lists,
     safety::{Frame, Membership},
@@ -21,7 +21,7 @@ use crate::{
     data::{Content, read_group, read_large},
     groups::{MAX_CONCURRENT_VALUES, group},
     index::{SavedValue, read_index},
-    key_kind::{KeyKind, is_opaque_floor},
+    key_kind::{KeyKind, is_opaque_record},
     overwrite::Overwrite,
 };
 
@@ -79,7 +79,7 @@ impl RecordRestore<'_> {
         };
         let saved = read_index(self.repository, snapshot)
             .try_filter(|value| ready(KeyKind::of(&value.key) != KeyKind::ValueOrLock))
-            .try_filter(|value| ready(!is_opaque_floor(&value.key, value.frame)))
+            .try_filter(|value| ready(!is_opaque_record(&value.key, value.frame)))
             .try_filter(move |value| ready(is_record(&value.key) || is_trace(value)));
         let stored =
             self.destination.list("").all().stream().try_filter(move |entry| ready(is_record(&entry.key)));
@@ -156,6 +156,13 @@ impl RecordRestore<'_> {
             match KeyKind::of(&value.key) {
                 KeyKind::Sequence(record) => {
                     sequences.push(Raise { record, key: value.key.clone(), saved: Some((value, content)) });
+                }
+                // The cells below any prefix can need it. Without conditions, no cluster can run.
+                KeyKind::ShardCounts
+                    if !self.is_dry_run
+                        && self.destination.capabilities().supports(Capability::ConditionalPut) =>
+                {
+                    restore_shard_counts(self.destination, value.key, &content).await?;
                 }
                 // A restore of one prefix must not change the locations of shards outside of it.
                 _ if !value.key.starts_with(self.prefix) => {}

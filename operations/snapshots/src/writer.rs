@@ -24,7 +24,7 @@ use crate::{
     groups::{MAX_CONCURRENT_GROUPS, MAX_CONCURRENT_VALUES, MAX_SMALL_BYTES, complete_beside, group},
     index::{IndexWriter, SavedValue, without_reserved, write_time},
     interruption::Interruption,
-    key_kind::{KeyKind, check_not_below_atomic, is_identity_of_namespace, is_lock, is_opaque_floor},
+    key_kind::{KeyKind, check_not_below_atomic, is_identity_of_namespace, is_lock, is_opaque_record},
     logs::{LogArchiver, placeholder},
     origin::is_framed,
     source::shows_partial_namespace,
@@ -169,7 +169,7 @@ impl SnapshotWriter {
         // A restore must understand the records of ids and shards. It only copies other values.
         value.frame.is_some_and(|frame| {
             self.layers.may_exceed(Encoding::of(&self.source), frame)
-                || KeyKind::of(&value.key) != KeyKind::Value && !is_opaque_floor(&value.key, value.frame)
+                || KeyKind::of(&value.key) != KeyKind::Value && !is_opaque_record(&value.key, value.frame)
         })
     }
 
@@ -235,7 +235,7 @@ impl SnapshotWriter {
             // Omit only a damaged record. One in a newer format is saved, because a newer release
             // can restore it.
             if matches!(KeyKind::of(&key), KeyKind::Sequence(record) if is_damaged(&record.check(&content)))
-                && !is_opaque_floor(&key, frame)
+                && !is_opaque_record(&key, frame)
             {
                 return Ok(Some(ReadValue::Damaged(key)));
             }

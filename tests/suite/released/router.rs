@@ -6,7 +6,7 @@ use leasehold::{
     Store,
     coordination::{
         Node, Wait,
-        shards::{LeaderCoordinator, LeaseCoordinator, Route, ShardId, ShardRouter},
+        shards::{LeaderCoordinator, LeaseCoordinator, Route, ShardCoordinator, ShardId, ShardRouter},
     },
     memory::Memory,
     snapshots::SnapshotRepository,
@@ -65,11 +65,16 @@ async fn cell_passes_to_its_new_shard_after_a_restore() {
         source.put(format!("{namespace}ada"), cell).await.unwrap();
     }
     let repository = SnapshotRepository::new(repository).unwrap();
-    repository.restore(&repository.create(&source).await.unwrap(), &restored).await.unwrap();
-    for store in [restored.clone(), restored.namespace("service").unwrap()] {
+    let snapshot = repository.create(&source).await.unwrap();
+    assert_eq!(snapshot.values, 2, "a store without its cells must look empty");
+    // One cluster has started before the restore, and keeps its number.
+    let started = LeaderCoordinator::join(restored.clone(), Node::new("early").unwrap(), 32).await.unwrap();
+    started.leave().await.unwrap();
+    assert_eq!(repository.restore(&snapshot, &restored).await.unwrap().refused.count(), 0);
+    for (store, count) in [(restored.clone(), 32), (restored.namespace("service").unwrap(), 16)] {
         let join = |count| LeaderCoordinator::join(store.clone(), Node::new("a").unwrap(), count);
-        assert!(join(8).await.unwrap_err().message().contains("has 16 shards"));
-        let router = ShardRouter::start(join(16).await.unwrap(), store).await;
+        assert!(join(8).await.unwrap_err().message().contains(&format!("has {count} shards")));
+        let router = ShardRouter::start(join(count).await.unwrap(), store).await;
         let Ok(Route::Local(shard)) = router.route("ada", Wait::For(TIMEOUT)).await else {
             panic!("no owner")
         };

@@ -5,6 +5,7 @@ use std::{any::Any, sync::Arc};
 use leasehold_core::{Bytes, Error, ErrorKind, Json, Key, Result};
 use serde::{Serialize, de::DeserializeOwned};
 
+use super::finite::Finite;
 use crate::FencedStore;
 
 /// The limit of the JSON of a cell. Each put writes all of it, and must end within 10 s.
@@ -45,10 +46,12 @@ impl Draft<'_> {
             )));
         }
         self.store.check_size(self.key, Some(&json))?;
-        let parsed: T = serde_json::from_slice(&json).map_err(|source| {
-            let message = "the new value would not parse back from JSON; remove what JSON lacks, such as NaN";
-            Error::invalid_input(message).with_source(source)
-        })?;
+        let parsed: T =
+            value.serialize(Finite).and_then(|()| serde_json::from_slice(&json)).map_err(|source| {
+                let message =
+                    "the new value would not parse back from JSON; remove what JSON lacks, such as NaN";
+                Error::invalid_input(message).with_source(source)
+            })?;
         self.json = Some(json);
         self.parsed = Some(Arc::new(parsed));
         Ok(())

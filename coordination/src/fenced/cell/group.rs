@@ -40,6 +40,10 @@ pub(super) struct Call {
 }
 
 impl Call {
+    pub(super) fn is_cancelled(&self) -> bool {
+        self.reply.is_closed()
+    }
+
     pub(super) fn can_share_put_with(&self, other: &Self) -> bool {
         let (own, other) = (&self.address, &other.address);
         own.adapter().ptr_eq(&other.adapter()) && own.checks_expiry() == other.checks_expiry()
@@ -100,7 +104,11 @@ impl Address {
 
     /// Serves the queue until it is empty.
     async fn run(self: Arc<Self>) {
-        while let Some(mut calls) = self.cache().next_group(&self.id) {
+        // Without a runtime, no caller polls this task after the last reply. So it ends with that.
+        while self.cache().continues(&self.id) {
+            // Callers that have just received a reply then join this group, and not the next one.
+            yield_now().await;
+            let mut calls = self.cache().next_group(&self.id);
             let address = calls[0].address.clone();
             let group = address.store.in_turn(&address.key, Box::pin(address.serve(&mut calls)));
             let served = AssertUnwindSafe(group).catch_unwind().await;
@@ -112,8 +120,6 @@ impl Address {
             for (call, output) in calls.into_iter().zip(outputs) {
                 drop(call.reply.send(output));
             }
-            // Callers that continue at once then join the next group, instead of waiting for it.
-            yield_now().await;
         }
     }
 
@@ -127,7 +133,7 @@ impl Address {
             for read in calls.extract_if(.., |call| call.function.is_none() && self.checks_expiry()) {
                 drop(read.reply.send(Ok(Box::new(record.clone()))));
             }
-            calls.retain(|call| !call.reply.is_closed());
+            calls.retain(|call| !call.is_cancelled());
             let mut draft =
                 Draft { store: &self.store, key: &self.key, json: record.json.clone(), parsed: None };
             let (outputs, is_damaged) = apply(calls, &record, &mut draft).await;

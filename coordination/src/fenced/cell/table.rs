@@ -123,10 +123,15 @@ impl CellCache {
     /// Adds a call to the queue of a cell, and returns the task that serves it. Returns `None` if
     /// the queue is full.
     pub(super) fn push(&self, id: &Id, call: Call, new_task: impl FnOnce() -> Task) -> Option<Task> {
+        // It is dropped after the lock, because its function can own anything.
+        let _cancelled;
         let mut state = self.0.lock();
         if let Some(queue) = state.queues.get_mut(id) {
             if queue.calls.len() >= MAX_WAITING_CALLS {
-                return None;
+                if !queue.calls[0].is_cancelled() {
+                    return None;
+                }
+                _cancelled = queue.calls.pop_front();
             }
             queue.calls.push_back(call);
             return Some(queue.task.clone());
@@ -140,16 +145,23 @@ impl CellCache {
         Some(task)
     }
 
-    /// Takes the calls that can share the next put. Returns `None` if the task must end.
-    pub(super) fn next_group(&self, id: &Id) -> Option<Vec<Call>> {
+    /// Returns whether the task of a cell has calls. Otherwise it must end.
+    pub(super) fn continues(&self, id: &Id) -> bool {
+        let mut state = self.0.lock();
+        let is_empty = state.queues[id].calls.is_empty();
+        if is_empty {
+            state.queues.remove(id);
+        }
+        !is_empty
+    }
+
+    /// Takes the calls that can share the next put.
+    pub(super) fn next_group(&self, id: &Id) -> Vec<Call> {
         let mut state = self.0.lock();
         let calls = &mut state.queues.get_mut(id).expect("a task has a queue").calls;
-        let Some(first) = calls.front() else {
-            state.queues.remove(id);
-            return None;
-        };
+        let first = &calls[0];
         let count = calls.iter().take_while(|call| call.can_share_put_with(first)).count();
-        Some(calls.drain(..count).collect())
+        calls.drain(..count).collect()
     }
 }
 

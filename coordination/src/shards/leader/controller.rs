@@ -21,9 +21,11 @@ use crate::{
     locks::session::{self, ExpiredSession},
     membership::{MemberState, MembershipView, Remover, Role},
     records::leader_key,
-    shards::{candidate::Candidate, failures::Failures, map::ShardMap, planner::plan, shard::ShardId},
+    shards::{
+        MAX_CONCURRENT_REQUESTS, candidate::Candidate, failures::Failures, map::ShardMap, planner::plan,
+        shard::ShardId,
+    },
     watch::ChangeWaiter,
-    window::MAX_CONCURRENT_REQUESTS,
 };
 
 /// The unreliability above which a node gets no new shards.
@@ -54,7 +56,7 @@ pub(super) async fn run(node: Weak<ShardNode>, _running: watch::Receiver<()>) {
         let start = environment.clock.monotonic();
         // A campaign that waits would have to be cancelled when the node leaves. Its write could
         // then be applied after the exit, and the next leader would wait for the time to live.
-        match elections.campaign(ELECTION).ttl(ttl).try_now().await {
+        match elections.campaign(ELECTION).ttl(ttl).without_observation().try_now().await {
             Ok(Some(leadership)) => {
                 // After an error, the next leader continues from the stored map.
                 let result = lead(&node, &leadership).await;

@@ -12,9 +12,8 @@ use crate::{
     call::{listed, remove, retry_transient},
     cas_record::{CasRecord, State, Transition},
     node::check_name,
-    shards::shard::ShardId,
+    shards::{MAX_CONCURRENT_REQUESTS, shard::ShardId},
     watch::DeadlineWaiter,
-    window::MAX_CONCURRENT_REQUESTS,
 };
 
 /// The key prefix of all requests.

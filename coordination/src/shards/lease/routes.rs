@@ -12,7 +12,7 @@ use futures_util::{StreamExt, stream};
 use leasehold_core::BoxStream;
 use tokio::sync::watch;
 
-use super::balancer::Balancer;
+use super::{balancer::Balancer, window::Window};
 use crate::{
     LeaseState, LeaseView, Node,
     membership::{MemberState, MemberView},
@@ -21,7 +21,6 @@ use crate::{
         routes::{Peer, Routes},
         shard::ShardId,
     },
-    window::Window,
 };
 
 /// The longest time between two reads of all leases, for each shard. These reads find the changes

@@ -9,19 +9,19 @@ use std::{
 
 use leasehold_core::{Error, Result};
 
-use super::{balancer::Balancer, parking};
+use super::{balancer::Balancer, parking, window::Window};
 use crate::{
     Node, NodeName,
     lease::Availability,
     membership::MemberView,
     shards::{
+        MAX_CONCURRENT_REQUESTS,
         events::ShardEvent,
         guard::lease_name,
         quota::{NodeWeight, quotas},
         rendezvous::WeightedNode,
         shard::ShardId,
     },
-    window::{MAX_CONCURRENT_REQUESTS, Window},
 };
 
 /// The attempt of a node to reach its share, for one list of the members.
@@ -149,7 +149,8 @@ async fn try_acquire(balancer: &Arc<Balancer>, shard: ShardId, is_expired: bool)
     if balancer.has_left() {
         return Ok(false);
     }
-    let request = balancer.leases.acquire(lease_name(shard)).ttl(balancer.ttl).try_now();
+    let request =
+        balancer.leases.acquire(lease_name(shard)).ttl(balancer.ttl).without_observation().try_now();
     let Some(lease) = request.await? else { return Ok(false) };
     if is_expired {
         // No release precedes this change of the routes.

@@ -15,12 +15,11 @@ use super::{
 use crate::{
     FencedStore,
     call::within,
-    fenced::{CellCache, VersionCache},
+    fenced::{CellCache, ReadLimit, VersionCache},
     shards::{
         guard::{ShardGuard, lease_name},
         shard::ShardId,
     },
-    window::SharedWindow,
 };
 
 /// The pause after the first failure of a load. It doubles with each further one.
@@ -37,7 +36,7 @@ pub(super) struct Service<S> {
     /// The number of shards, and the former ones.
     pub(super) counts: (u32, Arc<[u32]>),
     /// Limits the reads of all loads.
-    pub(super) window: SharedWindow,
+    pub(super) read_limit: ReadLimit,
     pub(super) hooks: Hooks<S>,
     pub(super) limits: Limits,
     pub(super) loads: Arc<LoadQueue>,
@@ -127,10 +126,11 @@ impl<S> Ownership<'_, S> {
 
     /// Calls the load of the program. Drops `permit` when the load ends, or has become slow.
     async fn attempt(&self, permit: impl Sized) -> Result<S> {
-        let Service { hooks, limits, window, .. } = self.service;
+        let Service { hooks, limits, read_limit, .. } = self.service;
         // The state can keep the store, whose limit ends with this call.
-        let window = Arc::new(window.clone());
-        let shard = LocalShard { store: self.store.clone().with_window(&window), ..self.local(Arc::new(())) };
+        let read_limit = Arc::new(read_limit.clone());
+        let shard =
+            LocalShard { store: self.store.clone().with_read_limit(&read_limit), ..self.local(Arc::new(())) };
         let mut load = pin!(hooks.load.call(shard));
         if let Some(result) = within(self.clock(), limits.slow_load, &mut load).await {
             return result;

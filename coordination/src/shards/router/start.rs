@@ -17,9 +17,8 @@ use super::{
     task::{self, Leave},
 };
 use crate::{
-    fenced::{CellCache, VersionCache},
+    fenced::{CellCache, ReadLimit, VersionCache},
     shards::coordinator::ShardCoordinator,
-    window::SharedWindow,
 };
 
 /// A request to start a router, created by [`ShardRouter::start`]. Await it to get the router.
@@ -103,9 +102,9 @@ impl<S> StartShardRouter<S> {
 
     /// Limits the loads that run at a time, to at least 1. The default is 16.
     ///
-    /// Shards with waiting requests are loaded first. Together, the loads send 8 to 128 reads at a
-    /// time through their fenced stores, as fast as the store responds. More would delay the
-    /// renewals on a small server, until all shards expire.
+    /// Shards with waiting requests are loaded first. Together, the loads send `max_loads` reads
+    /// at a time through their fenced stores, and up to 16 times as many while the store responds
+    /// within a second. More would delay the renewals on a small server, until all shards expire.
     pub fn max_loads(mut self, max_loads: usize) -> Self {
         self.limits.max_loads = max_loads;
         self
@@ -156,7 +155,7 @@ impl<S: Send + Sync + 'static> IntoFuture for StartShardRouter<S> {
                 versions: VersionCache::default(),
                 cells: CellCache::new(limits.max_cell_bytes),
                 counts: (coordinator.count(), coordinator.former_counts().into()),
-                window: SharedWindow::new(),
+                read_limit: ReadLimit::new(limits.max_loads),
                 hooks,
                 limits,
                 loads: loads.clone(),
