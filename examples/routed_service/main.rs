@@ -1,5 +1,6 @@
 //! Shows a document service on a bare bucket: any process accepts a request, and the owner of its
-//! tenant handles it. Each tenant is one cell.
+//! tenant handles it. Each tenant is one cell. It needs `axum`, and `hyper-util` with the features
+//! `client-legacy`, `http1` and `tokio`.
 //!
 //! ```sh
 //! cargo build -p leasehold --example routed_service --features s3

@@ -72,13 +72,13 @@ impl FencedStore {
     /// - [`Fenced`](ErrorKind::Fenced) if the lease has ended.
     pub fn cell<T>(&self, name: impl IntoKey) -> Result<Cell<T>> {
         let key = self.checked(name)?;
-        let former_leases = match &self.placement {
+        let accepted = match &self.placement {
             _ if InternalFolder::of(&key).is_some() => Err(internal_record(ErrorKind::InvalidInput)),
-            Some(placement) => placement(&key),
-            None => Ok(Vec::new()),
+            Some(placement) => placement(&key).map(drop),
+            None => Ok(()),
         };
-        let former_leases = former_leases.map_err(|error| self.with_context(error, &key))?;
-        let address = Address { id: self.cells.id(self.path(&key)), store: self.clone(), key, former_leases };
+        accepted.map_err(|error| self.with_context(error, &key))?;
+        let address = Address { id: self.cells.id(self.path(&key)), store: self.clone(), key };
         Ok(Cell { address: Arc::new(address), value: PhantomData })
     }
 

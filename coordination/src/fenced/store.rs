@@ -90,8 +90,8 @@ pub struct FencedStore {
     pub(super) read_limit: Weak<ReadLimit>,
 }
 
-/// Returns the other leases from which a cell with this name may pass to the holder, or an error if
-/// the name belongs to another lease.
+/// Returns the other leases from which the value of a key may pass to the holder, or an error if
+/// the key belongs to another lease.
 pub(super) type Placement = dyn Fn(&str) -> Result<Vec<String>> + Send + Sync;
 
 /// The last known version of each record that carries the fencing token of its reader, by its path.
@@ -134,7 +134,7 @@ impl FencedStore {
         Self { sealed, ..self }
     }
 
-    /// Returns this store with a [`Placement`] of its cells.
+    /// Returns this store with a [`Placement`] of its keys.
     pub(crate) fn with_placement(
         self,
         placement: impl Fn(&str) -> Result<Vec<String>> + Send + Sync + 'static,
@@ -255,7 +255,7 @@ impl FencedStore {
         Box::pin(async move {
             for _ in 0..MAX_ATTEMPTS {
                 let CurrentValue { base, value } = self.read_current(key).await?;
-                let is_sealed = base.as_ref().is_some_and(|base| base.header.token == self.token);
+                let is_sealed = self.is_sealed(base.as_ref());
                 let new = match decide(value.clone()) {
                     Change::Keep if is_sealed => return Ok(value),
                     Change::Keep => value,
@@ -275,15 +275,27 @@ impl FencedStore {
     /// Reads a record, and caches its version. Fails if it belongs to another lease or carries a
     /// newer fencing token.
     pub(super) async fn read_current(&self, key: &Key) -> Result<CurrentValue> {
-        let current = self.read_uncached(key, &[]).await?;
-        if let Some(base) = current.base.as_ref().filter(|base| base.header.token == self.token) {
+        let current = self.read_uncached(key).await?;
+        if let Some(base) = current.base.as_ref().filter(|base| self.is_sealed(Some(base))) {
             self.cache(key, base.clone());
         }
         Ok(current)
     }
 
-    /// Reads a record of this lease without a newer fencing token, or one of `former_leases`.
-    pub(super) async fn read_uncached(&self, key: &Key, former_leases: &[String]) -> Result<CurrentValue> {
+    /// Returns whether a record carries the fencing token of this holder.
+    pub(super) fn is_sealed(&self, base: Option<&RecordVersion>) -> bool {
+        base.is_some_and(|base| base.header.token == self.token && *base.header.lease == *self.lease)
+    }
+
+    /// Returns whether the value of `key` may pass from another `lease` to this holder.
+    fn inherits(&self, key: &Key, lease: &String) -> bool {
+        self.placement
+            .as_ref()
+            .is_some_and(|placement| placement(key).is_ok_and(|leases| leases.contains(lease)))
+    }
+
+    /// Works like [`read_current`](Self::read_current), but changes no cache.
+    pub(super) async fn read_uncached(&self, key: &Key) -> Result<CurrentValue> {
         let read = match self.read_limit.upgrade() {
             Some(read_limit) => {
                 let (clock, store, key) = (self.store.environment().clock.clone(), self.clone(), key.clone());
@@ -293,7 +305,9 @@ impl FencedStore {
         };
         let current = read.map_err(|error| self.with_context(error, key))?;
         let error = match current.base.as_ref().map(|base| &base.header) {
-            Some(header) if former_leases.contains(&header.lease) => return Ok(current),
+            Some(header) if *header.lease != *self.lease && self.inherits(key, &header.lease) => {
+                return Ok(current);
+            }
             Some(header) if *header.lease != *self.lease => Error::invalid_input(format!(
                 "the record belongs to the lease {:?}, not to {:?}; use the lease {0:?}, or adopt the value",
                 header.lease, self.lease
@@ -320,7 +334,7 @@ impl FencedStore {
     fn cached(&self, key: &Key) -> Option<RecordVersion> {
         let cached = self.sealed.0.lock().get(&self.path(key)).cloned();
         // In a shared cache, it can be the version of a newer holder, which must not be replaced.
-        cached.filter(|it| it.header.token == self.token && *it.header.lease == *self.lease)
+        cached.filter(|it| self.is_sealed(Some(it)))
     }
 
     /// Caches the version of a record that carries this fencing token.

@@ -71,10 +71,6 @@ impl FencedStore {
         }
         Err(self.too_many_conflicts(key))
     }
-
-    fn is_sealed(&self, base: Option<&RecordVersion>) -> bool {
-        base.is_some_and(|base| base.header.token == self.token)
-    }
 }
 
 /// The layer that shows one call of `transaction` the values of fenced records.

@@ -109,6 +109,19 @@ async fn cells_follow_each_change_of_the_number() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn damaged_cells_can_be_replaced_on_their_new_shards() {
+    let service = Service::new(Kind::Leader, 8, Bucket::default());
+    for (shards, value) in [(8, "{"), (11, "7")] {
+        let router = start(&service, shards, 8).await.unwrap();
+        for name in keys(8) {
+            router.local(&name).unwrap().unwrap().store().put(&name, value).await.unwrap();
+            assert_eq!(cell(&router, &name).read(|count| *count).await.ok(), value.parse().ok());
+        }
+        router.shutdown().await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn cell_passes_only_from_its_former_shard() {
     let service = Service::new(Kind::Leader, 8, Bucket::default());
     let router = start(&service, 8, 8).await.unwrap();

@@ -25,6 +25,9 @@ use crate::{
 /// The bytes of JSON after which a group lets other tasks run.
 const YIELD_AFTER_BYTES: usize = 256 << 10;
 
+/// The number of times that a group lets other tasks run before it starts, while calls arrive.
+const MAX_YIELDS: usize = 16;
+
 /// The result of a call, of the type that its caller expects.
 type Output = Box<dyn Any + Send>;
 
@@ -55,8 +58,6 @@ pub(super) struct Address {
     pub(super) store: FencedStore,
     pub(super) key: Key,
     pub(super) id: Id,
-    /// The leases of its shards under former numbers of shards.
-    pub(super) former_leases: Vec<String>,
 }
 
 impl Address {
@@ -106,8 +107,7 @@ impl Address {
     async fn run(self: Arc<Self>) {
         // Without a runtime, no caller polls this task after the last reply. So it ends with that.
         while self.cache().continues(&self.id) {
-            // Callers that have just received a reply then join this group, and not the next one.
-            yield_now().await;
+            self.let_callers_arrive().await;
             let mut calls = self.cache().next_group(&self.id);
             let address = calls[0].address.clone();
             let group = address.store.in_turn(&address.key, Box::pin(address.serve(&mut calls)));
@@ -119,6 +119,17 @@ impl Address {
                 });
             for (call, output) in calls.into_iter().zip(outputs) {
                 drop(call.reply.send(output));
+            }
+        }
+    }
+
+    /// Lets the tasks that are ready run, so that the callers of the last put can join the next one.
+    async fn let_callers_arrive(&self) {
+        let mut waiting = self.cache().waiting(&self.id);
+        for _ in 0..MAX_YIELDS {
+            yield_now().await;
+            if std::mem::replace(&mut waiting, self.cache().waiting(&self.id)) == waiting {
+                return;
             }
         }
     }
@@ -141,7 +152,7 @@ impl Address {
             // A result that depends on the value holds only if no earlier write can still arrive.
             let must_seal = match has_updates {
                 true => record.read_at.is_some() && !is_damaged,
-                false => !calls.is_empty() && !self.has_own_token(&record),
+                false => !calls.is_empty() && !self.store.is_sealed(record.base.as_ref()),
             };
             if must_seal || draft.json != record.json {
                 match self.put(&record, draft).await {
@@ -162,7 +173,7 @@ impl Address {
     async fn load(&self) -> Result<Arc<Record>> {
         self.cache().start_request(&self.id);
         let read_at = Some(self.now());
-        let CurrentValue { base, value } = self.store.read_uncached(&self.key, &self.former_leases).await?;
+        let CurrentValue { base, value } = self.store.read_uncached(&self.key).await?;
         self.check_ownership()?;
         Ok(self.keep(base, value, read_at))
     }
@@ -198,11 +209,6 @@ impl Address {
         let record = Arc::new(Record { adapter: self.adapter(), base, json, read_at });
         self.cache().insert(&self.id, record.clone());
         record
-    }
-
-    fn has_own_token(&self, record: &Record) -> bool {
-        let header = record.base.as_ref().map(|base| &base.header);
-        header.is_some_and(|header| header.token == self.store.token && *header.lease == *self.store.lease)
     }
 
     /// Returns `false` if only the store can reject a call. Each call then reads and seals the key.

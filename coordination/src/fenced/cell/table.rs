@@ -155,6 +155,10 @@ impl CellCache {
         !is_empty
     }
 
+    pub(super) fn waiting(&self, id: &Id) -> usize {
+        self.0.lock().queues[id].calls.len()
+    }
+
     /// Takes the calls that can share the next put.
     pub(super) fn next_group(&self, id: &Id) -> Vec<Call> {
         let mut state = self.0.lock();
