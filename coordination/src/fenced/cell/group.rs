@@ -123,7 +123,8 @@ impl Address {
         }
     }
 
-    /// Lets the tasks that are ready run, so that the callers of the last put can join the next one.
+    /// Lets the tasks that are ready run, so that the callers of the last put can join the next
+    /// one.
     async fn let_callers_arrive(&self) {
         let mut waiting = self.cache().waiting(&self.id);
         for _ in 0..MAX_YIELDS {

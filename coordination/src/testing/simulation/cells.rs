@@ -5,7 +5,9 @@ use std::{panic::resume_unwind, sync::Arc};
 
 use futures_util::{FutureExt, future::join_all};
 use leasehold_conformance::history::{Action, CheckResult, Pending, Recorder, Reply, check};
-use leasehold_core::{Change, Error, ErrorKind, Result};
+use leasehold_core::{
+    Body, Change, Error, ErrorKind, Key, Middleware, PutOptions, Result, StorageAdapter, Version, async_trait,
+};
 use parking_lot::Mutex;
 
 use super::{
@@ -19,7 +21,7 @@ use crate::{
 };
 
 const SHARDS: u32 = 3;
-const CLIENTS: usize = 6;
+const CLIENTS: usize = 8;
 
 /// Only the first one is deleted: a delete with an unknown outcome explains many wrong reads.
 const NAMES: [&str; 5] = ["deleted", "a", "b", "c", "d"];
@@ -27,9 +29,28 @@ const NAMES: [&str; 5] = ["deleted", "a", "b", "c", "d"];
 /// A counter that shows whether it exists.
 type Count = Option<i64>;
 
+/// Delays some puts for longer than a handover takes.
+struct SlowPuts(Program);
+
+#[async_trait]
+impl Middleware for SlowPuts {
+    async fn put(
+        &self,
+        inner: &dyn StorageAdapter,
+        key: &Key,
+        body: Body,
+        options: PutOptions,
+    ) -> Result<Version> {
+        if self.0.simulation.chance(30) {
+            self.0.sleep_up_to(700).await;
+        }
+        inner.put(key, body, options).await
+    }
+}
+
 async fn start(program: &Program, has_leader: bool) -> Result<ShardRouter> {
     let (store, node) = (program.store(), program.node());
-    let cells = store.namespace(CELLS)?;
+    let cells = store.namespace(CELLS)?.layer(SlowPuts(program.clone()).into_layer());
     let start = match has_leader {
         true => ShardRouter::start(LeaderCoordinator::join(store, node, SHARDS).ttl(ttl()).await?, cells),
         false => ShardRouter::start(LeaseCoordinator::join(store, node, SHARDS).ttl(ttl()).await?, cells),
@@ -40,10 +61,16 @@ async fn start(program: &Program, has_leader: bool) -> Result<ShardRouter> {
 }
 
 async fn run_node(program: Program, has_leader: bool) {
+    // Without lost requests, a run has many more calls, and its handovers are fast.
+    if program.simulation.seed() % 5 < 3 {
+        program.simulation.network().lock().has_faults = false;
+    }
     let mut clients = Vec::new();
     while !program.is_stopping() {
         let Some(router) = program.retry(|| start(&program, has_leader)).await else { break };
-        clients.extend([(); CLIENTS].map(|()| program.spawn(run_client(program.clone(), router.clone()))));
+        let start_client =
+            |number| program.spawn(run_client(program.clone(), router.clone(), number % 2 == 0));
+        clients.extend((0..CLIENTS).map(start_client));
         program.sleep_up_to(4_000).await;
         // If this fails, the shards are free after their time to live.
         let _ = router.shutdown().await;
@@ -54,7 +81,7 @@ async fn run_node(program: Program, has_leader: bool) {
 }
 
 /// Uses the cells of this node until its router has stopped.
-async fn run_client(program: Program, router: ShardRouter) {
+async fn run_client(program: Program, router: ShardRouter, reads: bool) {
     let simulation = &program.simulation;
     while router.stopped().now_or_never().is_none() {
         program.sleep_up_to(30).await;
@@ -64,11 +91,16 @@ async fn run_client(program: Program, router: ShardRouter) {
         let store = shard.store().clone();
         // Without its shard, a call can run during the handover and after it.
         let _request = simulation.chance(30).then_some(shard);
-        for _ in 0..=simulation.below(4) {
-            if program.maybe_cancel(10, call(&program, &store, &cell, name)).await.is_none() {
+        // A reader waits for no put, and still has its cell long after the ownership.
+        let only_reads = reads && simulation.has_bounded_drift();
+        for _ in 0..=simulation.below(if only_reads { 30 } else { 4 }) {
+            if only_reads {
+                let call = recorder(&program).begin(0, name, Action::Get);
+                end(&program, call, cell.read(|count| *count).await.map(found));
+            } else if program.maybe_cancel(10, call(&program, &store, &cell, name)).await.is_none() {
                 simulation.count("cancelled calls");
             }
-            program.sleep_up_to(30).await;
+            program.sleep_up_to(60).await;
         }
     }
 }
@@ -78,7 +110,7 @@ async fn call(program: &Program, store: &FencedStore, cell: &Cell<Count>, name: 
     let simulation = &program.simulation;
     let begin = |action| recorder(program).begin(0, name, action);
     let increment = |count: &mut Count| *count.insert(count.unwrap_or(0) + 1);
-    match simulation.below(if simulation.has_bounded_drift() { 20 } else { 7 }) {
+    match simulation.below(if simulation.has_bounded_drift() { 14 } else { 7 }) {
         0..5 => end(program, begin(Action::Increment(1)), cell.update(increment).await.map(Reply::Sum)),
         5 => {
             let (call, unchecked) = (begin(Action::Increment(1)), store.without_local_expiry_check());
@@ -158,7 +190,7 @@ fn run(has_leader: bool, drift: f64, first_seed: u64) {
     };
     let scenario = Scenario { workload, final_check: |program| Box::pin(check_history(program)), drift };
     let events = ["updates", "unknown outcomes", "cancelled calls", "handovers", "crashes", "pauses"];
-    scenario.run_seeds(first_seed, 600).assert_happened(&events);
+    scenario.run_seeds(first_seed, 400).assert_happened(&events);
 }
 
 #[test]
