@@ -53,11 +53,11 @@ def spawn_methods() -> None:
 
     lock = pyleasehold.open("mem:").lock("job")
     held = lock.acquire()
-    gevent.spawn_later(0, lock.release).get()
+    gevent.spawn_later(0, held.release).get()
     assert not held.valid
-    assert gevent.spawn(lock.acquire).get().valid
-    assert not gevent.spawn(lock.owned).get()
-    lock.release()
+    held = gevent.spawn(lock.acquire).get()
+    assert held.valid and not gevent.spawn(lock.owned).get()
+    held.release()
 
 
 def test_method_as_the_function_of_a_greenlet_works() -> None:

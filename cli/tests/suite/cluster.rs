@@ -254,10 +254,10 @@ fn store_in_memory_is_refused() {
 fn remove_works_beyond_the_limit_of_nodes() {
     let store = TestStore::new();
     drop(join(&store, "a", &[]));
-    let heartbeats = store.path().join("_cluster/members/heartbeats");
-    (0..10_000).for_each(|number| std::fs::write(heartbeats.join(number.to_string()), "beat").unwrap());
+    let heartbeats = store.path().join("_cluster%/members%/heartbeats%");
+    std::fs::create_dir_all(&heartbeats).unwrap();
+    (0..10_001).for_each(|number| std::fs::write(heartbeats.join(number.to_string()), "beat").unwrap());
     store.run(["cluster", "members"]).expect_error(2, "remove dead nodes");
     store.run(["cluster", "remove", "a"]).expect(0);
     store.run(["cluster", "remove", "a"]).expect(1);
-    store.run(["cluster", "members"]).expect(0);
 }

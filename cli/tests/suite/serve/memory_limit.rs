@@ -114,8 +114,11 @@ fn presigned(method: &str, resource: &str, header: &str, body: &str) -> String {
 #[test]
 fn s3_server_survives_requests_above_its_limits() {
     let site = Site::new();
-    let (_server, address) =
-        start_capped(&site, "serve s3 --store mem: --listen 127.0.0.1:0 --bucket data", 80 * MIB);
+    let (_server, address) = start_capped(
+        &site,
+        "serve s3 --store mem: --listen 127.0.0.1:0 --bucket data --bucket other",
+        80 * MIB,
+    );
     let length = |bytes: usize| format!("content-length: {bytes}");
     let whole = |method, resource, body: &str| presigned(method, resource, &length(body.len()), body);
     let parts = format!("<CompleteMultipartUpload>{}</CompleteMultipartUpload>", "<Part/>".repeat(590_000));

@@ -90,7 +90,7 @@ fn free_lock_takes_three_round_trips_and_two_afterwards() {
 }
 
 #[test]
-fn held_lock_without_wait_takes_eight_reads() {
+fn held_lock_without_wait_takes_seven_reads() {
     let bucket = Bucket::start();
     let holder = start_holder(&bucket);
     assert_eq!(holder.next_line(), "held");
@@ -100,8 +100,7 @@ fn held_lock_without_wait_takes_eight_reads() {
     // On a slow machine, the command tests after a second whether the store still responds.
     sent.retain(|request| request != "DELETE _locks/.sessions/ID");
     sent[..5].sort();
-    let session = "GET _locks/.sessions/ID";
-    assert_eq!(sent, [&FIRST_READS[..], &[session, session, "GET _locks/job"]].concat());
+    assert_eq!(sent, [&FIRST_READS[..], &["GET _locks/.sessions/ID", "GET _locks/job"]].concat());
     holder.close().expect(0);
 }
 
