@@ -94,8 +94,10 @@ def test_loss_is_signalled_and_spares_the_next_holder(url: str, store: Store) ->
         new = other_thread.submit(lock.acquire).result()
     with pytest.raises(Fenced):
         lock.release()
+    with pytest.raises(RuntimeError, match="not acquired"):
+        lock.release()
     assert new.valid
-    lock.release()
+    new.release()
 
 
 def test_failed_release_keeps_the_exception_of_the_block(url: str, store: Store) -> None:
