@@ -21,7 +21,7 @@ use crate::{
 /// A guard of the library. Dropping it starts the release.
 pub enum Guard {
     Lock { lock: Lock, _session: Arc<Locks> },
-    Leadership(Leadership),
+    Leadership(Box<Leadership>),
 }
 
 /// One acquisition.

@@ -157,7 +157,7 @@ impl Store {
                 if let Some(value) = proclaim {
                     leadership.proclaim(value.0.clone()).await?;
                 }
-                Ok(Some(Guard::Leadership(leadership)))
+                Ok(Some(Guard::Leadership(Box::new(leadership))))
             };
             let Some(guard) = within(wait, connection, attempt).await? else { return Ok(None) };
             Held::new(process, connection.clone(), guard).await.map(Some)
