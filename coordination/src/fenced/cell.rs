@@ -28,7 +28,7 @@ use super::{header::internal_record, store::FencedStore};
 ///
 /// # Guarantees
 /// - No call returns anything that is not stored.
-/// - No stored update is lost, whatever the clocks do.
+/// - No stored update is lost, also with wrong clocks.
 /// - Calls are linearizable if the rates of all clocks are within 1 % of real time. Otherwise a
 ///   former owner can return an old value from memory.
 ///
@@ -127,7 +127,7 @@ impl<T: Serialize + DeserializeOwned + Default + Send + Sync + 'static> Cell<T> 
     ///
     /// Updates that arrive during a put share the next one, and run in the order of their arrival.
     /// `change` runs again after a conflict, so it should have no side effects. If it can fail, use
-    /// [`try_update`](Self::try_update), because this method stores the value whatever it returns.
+    /// [`try_update`](Self::try_update), because this method stores the value after any result.
     ///
     /// # Errors
     /// These errors change nothing, and spare the other updates of the put:
