@@ -15,11 +15,11 @@
 #[cfg(doc)]
 use leasehold_core::StorageAdapter;
 pub use leasehold_core::{
-    BatchStep, HasKey, MAX_COUNTER_BYTES, MAX_STORED_KEY_BYTES, Notifier, Part, PartReader, PatternMap,
-    ProcessRegistration, ProcessRegistry, ReadBack, RetryDelay, RetryTimer, SendOutcome, WatchRegistry,
-    WriteError, WriteResolver, WriteStep, all_or_none, apply_delta, batch_by_key, check_received, check_size,
-    encode_unique_counter, increment_with_cas, is_loopback, list_level_with_sizes, list_with_sizes,
-    pair_lists, validate_batch,
+    Backend, BatchStep, HasKey, MAX_COUNTER_BYTES, MAX_STORED_KEY_BYTES, Notifier, Part, PartReader,
+    PatternMap, ProcessRegistration, ProcessRegistry, ReadBack, RetryDelay, RetryTimer, SendOutcome,
+    WatchRegistry, WriteError, WriteResolver, WriteStep, all_or_none, apply_delta, batch_by_key,
+    check_received, check_size, encode_unique_counter, increment_with_cas, is_loopback,
+    list_level_with_sizes, list_with_sizes, pair_lists, validate_batch,
 };
 #[cfg(unix)]
 pub use leasehold_core::{check_local_filesystem, is_memory_filesystem};

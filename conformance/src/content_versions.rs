@@ -87,6 +87,7 @@ impl fmt::Display for ContentVersions {
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for ContentVersions {
     forward_calls!([list_level] to None);
+    forward_calls!([backend_of] to None);
     forward_calls!([increment, flush, process_registry] to self.inner);
 
     fn capabilities(&self) -> Capabilities {

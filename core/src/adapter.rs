@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use futures_util::stream::BoxStream;
 
 use crate::{
-    BatchOptions, Body, Capabilities, ChangeStream, DeleteOptions, Entry, GetOptions, GetResult, Key,
-    ListItem, ListOptions, Metadata, Operation, Outcome, ProcessRegistry, PutOptions, Result, Version,
+    Backend, BatchOptions, Body, Capabilities, ChangeStream, DeleteOptions, Entry, GetOptions, GetResult,
+    Key, ListItem, ListOptions, Metadata, Operation, Outcome, ProcessRegistry, PutOptions, Result, Version,
     WatchScope, batch_by_key::default_batch, counter::default_increment, forward_calls,
 };
 
@@ -196,6 +196,14 @@ pub trait StorageAdapter: fmt::Debug + fmt::Display + Send + Sync + 'static {
         false
     }
 
+    /// Returns the kind of store that has `key`. The call is cheap and does no I/O.
+    ///
+    /// The result affects only the number of requests. The default follows the capabilities, so
+    /// only layers override it.
+    fn backend_of(&self, _key: &Key) -> Backend {
+        self.capabilities().backend()
+    }
+
     /// Waits until all previously acknowledged writes are stored.
     ///
     /// Most adapters acknowledge a write only after storing it, so they return immediately. A layer
@@ -241,5 +249,5 @@ pub trait StorageAdapter: fmt::Debug + fmt::Display + Send + Sync + 'static {
 #[deny(clippy::missing_trait_methods)]
 impl<A: StorageAdapter + ?Sized> StorageAdapter for Arc<A> {
     forward_calls!([capabilities, head, get, put, delete, list, increment, batch] to self.as_ref());
-    forward_calls!([list_level, accepts_conditions, flush, watch, process_registry] to self.as_ref());
+    forward_calls!([list_level, accepts_conditions, backend_of, flush, watch, process_registry] to self.as_ref());
 }

@@ -103,6 +103,18 @@ pub struct Capabilities {
     removed_by: [Option<&'static str>; Capability::ALL.len()],
 }
 
+/// The kind of store that has a key. A route has several.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Backend {
+    /// A store that [sends each put alone](Capabilities::with_single_puts).
+    Bucket,
+    /// A store with [atomic batches](Capability::AtomicBatch).
+    Database,
+    /// Any other store, such as a directory.
+    Other,
+}
+
 /// The inode of a store. All are equal, because two stores of one kind have equal capabilities.
 #[derive(Clone, Copy, Eq)]
 struct Inode {
@@ -166,6 +178,15 @@ impl Capabilities {
     /// Returns `true` if the store [sends each put alone](Self::with_single_puts), as buckets do.
     pub const fn has_single_puts(&self) -> bool {
         self.has_single_puts
+    }
+
+    /// Returns the kind of a store that has these capabilities for all its keys.
+    pub const fn backend(&self) -> Backend {
+        match (self.has_single_puts, self.supports(Capability::AtomicBatch)) {
+            (true, _) => Backend::Bucket,
+            (false, true) => Backend::Database,
+            (false, false) => Backend::Other,
+        }
     }
 
     /// Removes `capability`.

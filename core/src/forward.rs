@@ -27,6 +27,12 @@ macro_rules! forward_calls {
             None
         }
     };
+    ([backend_of] to None) => {
+        /// Follows the capabilities.
+        fn backend_of(&self, _: &$crate::Key) -> $crate::Backend {
+            self.capabilities().backend()
+        }
+    };
     ([$($method:ident),+] to $this:ident $($rest:tt)*) => {
         $crate::forward_calls!(@each [$($method)+] (direct $this $this $($rest)*));
     };
@@ -72,6 +78,9 @@ macro_rules! forward_calls {
     };
     (@accepts_conditions $to:tt) => {
         $crate::forward_calls!(@fn $to accepts_conditions() -> bool);
+    };
+    (@backend_of $to:tt) => {
+        $crate::forward_calls!(@fn $to backend_of(key: &$crate::Key) -> $crate::Backend);
     };
     (@flush $to:tt) => {
         $crate::forward_calls!(@async $to flush() -> $crate::Result<()>);

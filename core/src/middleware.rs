@@ -142,7 +142,7 @@ impl<M> fmt::Display for MiddlewareAdapter<M> {
 #[deny(clippy::missing_trait_methods)]
 impl<M: Middleware> StorageAdapter for MiddlewareAdapter<M> {
     forward_calls!([list_level] to None);
-    forward_calls!([flush, watch, process_registry] to self.inner);
+    forward_calls!([flush, watch, process_registry, backend_of] to self.inner);
 
     fn capabilities(&self) -> Capabilities {
         let inner = self.inner.capabilities();

@@ -124,6 +124,10 @@ impl StorageAdapter for Namespaced {
         inner.with_limits(Limits { max_key_bytes, ..inner.limits() })
     }
 
+    fn backend_of(&self, key: &Key) -> crate::Backend {
+        self.inner.backend_of(self.stored_key(key).as_ref().unwrap_or(key))
+    }
+
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
         self.inner.head(&self.stored_key(key)?).await.map_err(|error| self.map_error(error))
     }

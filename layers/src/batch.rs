@@ -42,7 +42,8 @@ const MAX_IN_FLIGHT: usize = 4;
 /// write-behind mode, each write is first held for 100 ms. All these limits can be changed.
 ///
 /// A bucket [needs a request for each put](leasehold_core::Capabilities::has_single_puts). There,
-/// group commit collects only deletes, and sends up to 256 puts at a time.
+/// group commit collects only deletes, and sends up to 256 puts at a time. In a route, no write to
+/// a bucket shares a batch with those to the other stores.
 ///
 /// # Order of writes
 ///
@@ -150,7 +151,6 @@ impl Batch {
             max_entries: 1_000,
             max_bytes: 8 << 20,
             max_in_flight: MAX_IN_FLIGHT,
-            has_single_puts: false,
         };
         Self {
             is_write_behind,

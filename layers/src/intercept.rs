@@ -106,7 +106,7 @@ fn call_on(kind: OperationKind, key: &Key) -> Call<'_> {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl<I: Interceptor> StorageAdapter for Intercepted<I> {
-    forward_calls!([capabilities, accepts_conditions, flush, watch, process_registry] to self.inner);
+    forward_calls!([capabilities, accepts_conditions, flush, watch, process_registry, backend_of] to self.inner);
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
         self.interceptor.call(call_on(OperationKind::Head, key), self.inner.head(key)).await

@@ -75,7 +75,7 @@ impl ReadOnlyAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for ReadOnlyAdapter {
-    forward_calls!([head, get, list, list_level, flush, watch, process_registry] to self.0);
+    forward_calls!([head, get, list, list_level, flush, watch, process_registry, backend_of] to self.0);
 
     fn capabilities(&self) -> Capabilities {
         [

@@ -186,7 +186,7 @@ impl TimeoutAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for TimeoutAdapter {
-    forward_calls!([capabilities, accepts_conditions, process_registry] to self.inner);
+    forward_calls!([capabilities, accepts_conditions, process_registry, backend_of] to self.inner);
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
         self.read("head", key, self.inner.head(key)).await

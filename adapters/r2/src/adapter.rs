@@ -56,7 +56,7 @@ impl StorageAdapter for R2 {
         self.bucket.list(options)
     }
 
-    leasehold_core::forward_calls!([list_level] to self.bucket);
+    leasehold_core::forward_calls!([list_level, backend_of] to self.bucket);
 
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
         self.write_and_purge(key, self.bucket.increment(key, delta)).await

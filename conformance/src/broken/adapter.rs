@@ -131,6 +131,7 @@ impl fmt::Display for DefectiveAdapter {
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for DefectiveAdapter {
     leasehold_core::forward_calls!([list_level] to None);
+    leasehold_core::forward_calls!([backend_of] to None);
 
     fn capabilities(&self) -> Capabilities {
         let capabilities = self.inner.capabilities();

@@ -107,7 +107,7 @@ impl fmt::Display for Recording {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for Recording {
-    forward_calls!([capabilities, accepts_conditions, process_registry] to self.inner);
+    forward_calls!([capabilities, accepts_conditions, process_registry, backend_of] to self.inner);
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
         let id = self.begin(key, Request::Read, format!("head {:?}", key.as_str()))?;

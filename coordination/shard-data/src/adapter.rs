@@ -281,6 +281,7 @@ impl fmt::Display for ShardAdapter {
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for ShardAdapter {
     leasehold_core::forward_calls!([list_level] to None);
+    leasehold_core::forward_calls!([backend_of] to None);
 
     fn capabilities(&self) -> Capabilities {
         self.capabilities

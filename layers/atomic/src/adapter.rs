@@ -127,6 +127,7 @@ impl fmt::Display for AtomicAdapter {
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for AtomicAdapter {
     leasehold_core::forward_calls!([list_level] to None);
+    leasehold_core::forward_calls!([backend_of] to self.inner());
 
     fn capabilities(&self) -> Capabilities {
         self.capabilities

@@ -10,9 +10,9 @@ use futures_util::{
     stream::{self, StreamExt, TryStreamExt},
 };
 use leasehold_core::{
-    BatchOptions, BoxFuture, BoxStream, Capabilities, Entry, Error, ErrorKind, GetOptions, GetResult, Key,
-    ListOptions, Operation, Outcome, ProcessRegistry, Result, StorageAdapter, Store, async_trait,
-    forward_calls,
+    Backend, BatchOptions, BoxFuture, BoxStream, Capabilities, Entry, Error, ErrorKind, GetOptions,
+    GetResult, Key, ListOptions, Operation, Outcome, ProcessRegistry, Result, StorageAdapter, Store,
+    async_trait, forward_calls,
 };
 use parking_lot::Mutex;
 
@@ -156,6 +156,10 @@ impl StorageAdapter for Deferred {
 
     fn capabilities(&self) -> Capabilities {
         self.0.capabilities
+    }
+
+    fn backend_of(&self, key: &Key) -> Backend {
+        self.0.store.get().map_or(self.0.capabilities.backend(), |store| store.adapter().backend_of(key))
     }
 
     async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {

@@ -3,7 +3,9 @@
 use std::{collections::BTreeSet, fmt, panic::AssertUnwindSafe, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
-use leasehold_core::{BatchOptions, Environment, Error, ErrorKind, Key, Outcome, Result, StorageAdapter};
+use leasehold_core::{
+    Backend, BatchOptions, Environment, Error, ErrorKind, Key, Outcome, Result, StorageAdapter,
+};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     runtime::Handle,
@@ -58,11 +60,8 @@ impl BatchDispatcher {
         environment: Environment,
         overlay: Option<Arc<Overlay>>,
     ) -> Arc<Self> {
-        let capabilities = inner.capabilities();
-        let max_entries = limits.max_entries.min(capabilities.limits().max_batch_operations).max(1);
-        // In write-behind mode, no caller waits, and batches limit the bytes in flight.
-        let has_single_puts = capabilities.has_single_puts() && overlay.is_none();
-        let queue = Queue::new(BatchLimits { max_entries, has_single_puts, ..limits }, coalesce);
+        let max_entries = limits.max_entries.min(inner.capabilities().limits().max_batch_operations).max(1);
+        let queue = Queue::new(BatchLimits { max_entries, ..limits }, coalesce);
         Arc::new(Self {
             state: Mutex::new(DispatcherState {
                 queue,
@@ -127,15 +126,24 @@ impl BatchDispatcher {
             let message = "batching needs a Tokio runtime; call it from within one";
             Error::invalid_input(message).with_source(source)
         })?;
-        let (sender, receiver) = oneshot::channel();
+        let ((sender, receiver), is_single) = (oneshot::channel(), self.is_single(key, &request));
         let mut state = self.state.lock();
         if state.closed {
             return Err(closed());
         }
         let now = self.environment.clock.monotonic();
-        on_number(state.queue.push(key.clone(), request, (sender, Span::current()), now, hold));
+        on_number(state.queue.push(key.clone(), request, (sender, Span::current()), now, hold, is_single));
         self.dispatch(state);
         Ok(receiver)
+    }
+
+    /// Returns `true` if a write is sent alone, because a batch would only wait for its bucket.
+    fn is_single(&self, key: &Key, request: &WriteRequest) -> bool {
+        // In write-behind mode, no caller waits, and batches limit the bytes in flight.
+        self.overlay.is_none()
+            && self.inner.backend_of(key) == Backend::Bucket
+            // Deletes share a request, but must not delay the other stores of a route.
+            && !(request.is_plain_delete() && self.inner.capabilities().has_single_puts())
     }
 
     /// Sends all batches that are ready and starts a timer for the remaining writes.

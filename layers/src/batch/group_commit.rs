@@ -59,7 +59,7 @@ impl GroupCommitAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for GroupCommitAdapter {
-    forward_calls!([head, get, list, list_level, accepts_conditions, process_registry] to self.inner());
+    forward_calls!([head, get, list, list_level, accepts_conditions, process_registry, backend_of] to self.inner());
 
     fn capabilities(&self) -> Capabilities {
         let inner = self.inner().capabilities();

@@ -32,8 +32,6 @@ pub(super) struct BatchLimits {
     pub(super) max_bytes: u64,
     /// The largest number of batches in flight.
     pub(super) max_in_flight: usize,
-    /// Whether puts and conditional deletes are single writes.
-    pub(super) has_single_puts: bool,
 }
 
 /// The place that a request occupies while it is in flight.
@@ -65,7 +63,7 @@ impl WriteRequest {
         }
     }
 
-    fn is_plain_delete(&self) -> bool {
+    pub(super) fn is_plain_delete(&self) -> bool {
         matches!(self, Self::Delete(options) if options.if_match.is_none())
     }
 
@@ -83,6 +81,7 @@ pub(super) struct QueuedWrite<W> {
     pub(super) key: Key,
     pub(super) request: WriteRequest,
     pub(super) waiters: Vec<W>,
+    is_single: bool,
     ready_since: Duration,
 }
 
@@ -165,7 +164,7 @@ impl<W> Queue<W> {
         }
     }
 
-    /// Adds a write and holds it for `hold`.
+    /// Adds a write and holds it for `hold`. With `is_single`, it is sent alone.
     ///
     /// Returns the number of the write, or the number of the queued put that it replaced.
     pub(super) fn push(
@@ -175,6 +174,7 @@ impl<W> Queue<W> {
         waiter: W,
         now: Duration,
         hold: Duration,
+        is_single: bool,
     ) -> u64 {
         let bytes = request.bytes();
         let (request, waiter) = match self.replace(&key, request, waiter) {
@@ -184,8 +184,14 @@ impl<W> Queue<W> {
         self.last_number += 1;
         let number = self.last_number;
         let due = (!hold.is_zero()).then(|| now.saturating_add(hold));
-        let write =
-            QueuedWrite { number, key: key.clone(), request, waiters: vec![waiter], ready_since: now };
+        let write = QueuedWrite {
+            number,
+            key: key.clone(),
+            request,
+            waiters: vec![waiter],
+            is_single,
+            ready_since: now,
+        };
         self.keys.entry(key).or_default().numbers.insert(number, due);
         self.incomplete.insert(number);
         self.total_size.add(bytes);
@@ -254,7 +260,7 @@ impl<W> Queue<W> {
             key_queue.blocked.push_back(write);
             return;
         }
-        if self.limits.has_single_puts && !write.request.is_plain_delete() {
+        if write.is_single {
             key_queue.in_flight = Some(write.number);
             return self.singles.push_back(write);
         }

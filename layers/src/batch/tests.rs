@@ -508,25 +508,20 @@ async fn interval_of_matching_pattern_applies() {
 
 #[test]
 fn queue_size_follows_pushed_and_sent_writes() {
-    let limits = BatchLimits {
-        max_wait: Duration::from_secs(1),
-        max_entries: 2,
-        max_bytes: 100,
-        max_in_flight: 2,
-        has_single_puts: false,
-    };
+    let limits =
+        BatchLimits { max_wait: Duration::from_secs(1), max_entries: 2, max_bytes: 100, max_in_flight: 2 };
     let mut queue = Queue::new(limits, true);
     let put = |size: usize| WriteRequest::Put(Bytes::from(vec![0; size]), PutOptions::default());
     let (now, hold) = (Duration::ZERO, Duration::from_secs(5));
     let size = |entries, bytes| QueueSize { entries, bytes };
-    queue.push(key("a"), put(10), (), now, hold);
+    queue.push(key("a"), put(10), (), now, hold, false);
     assert_eq!((queue.size(), queue.next_deadline()), (size(1, 10), Some(hold)));
     assert!(queue.next_batch(now).is_none());
     // Replaces the first put.
-    queue.push(key("a"), put(20), (), now, hold);
+    queue.push(key("a"), put(20), (), now, hold, false);
     assert_eq!(queue.size(), size(1, 20));
     // The held writes reach the limit of a batch.
-    queue.push(key("b"), put(5), (), now, hold);
+    queue.push(key("b"), put(5), (), now, hold, false);
     let writes = queue.next_batch(now).unwrap();
     assert_eq!(writes.iter().map(|write| write.waiters.len()).collect::<Vec<_>>(), [2, 1]);
     assert_eq!((queue.size(), queue.is_complete(queue.last_number())), (size(0, 0), false));
@@ -536,23 +531,18 @@ fn queue_size_follows_pushed_and_sent_writes() {
 
 #[test]
 fn blocked_writes_do_not_set_deadline() {
-    let limits = BatchLimits {
-        max_wait: Duration::from_secs(1),
-        max_entries: 2,
-        max_bytes: 100,
-        max_in_flight: 4,
-        has_single_puts: false,
-    };
+    let limits =
+        BatchLimits { max_wait: Duration::from_secs(1), max_entries: 2, max_bytes: 100, max_in_flight: 4 };
     let mut queue = Queue::new(limits, false);
     let put = || WriteRequest::Put(Bytes::new(), PutOptions::default());
-    queue.push(key("a"), put(), (), Duration::ZERO, Duration::ZERO);
+    queue.push(key("a"), put(), (), Duration::ZERO, Duration::ZERO, false);
     let first = queue.next_batch(Duration::ZERO).unwrap();
     for _ in 0..5 {
-        queue.push(key("a"), put(), (), Duration::ZERO, Duration::ZERO);
+        queue.push(key("a"), put(), (), Duration::ZERO, Duration::ZERO, false);
     }
     let second = Duration::from_secs(10);
     assert_eq!((queue.next_deadline(), queue.next_batch(second).is_none()), (None, true));
-    queue.push(key("b"), put(), (), second, Duration::ZERO);
+    queue.push(key("b"), put(), (), second, Duration::ZERO, false);
     assert!(queue.next_batch(second).is_none(), "another key is neither late nor one of many");
     queue.complete(first.iter().map(|write| (&write.key, write.number)), second);
     queue.release_slot(Slot::Batch);

@@ -130,6 +130,7 @@ impl fmt::Display for WriteBehindAdapter {
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for WriteBehindAdapter {
     leasehold_core::forward_calls!([list_level] to None);
+    leasehold_core::forward_calls!([backend_of] to self.dispatcher.inner());
 
     fn capabilities(&self) -> Capabilities {
         let removed = [Capability::Linearizable, Capability::Durable];

@@ -153,7 +153,7 @@ impl fmt::Display for CacheAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for CacheAdapter {
-    forward_calls!([list, list_level, accepts_conditions, process_registry] to self.inner());
+    forward_calls!([list, list_level, accepts_conditions, process_registry, backend_of] to self.inner());
 
     fn capabilities(&self) -> Capabilities {
         match self.mode {

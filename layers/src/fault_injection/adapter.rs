@@ -92,7 +92,7 @@ impl FaultInjectionAdapter {
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for FaultInjectionAdapter {
     forward_calls!([list_level] to None);
-    forward_calls!([accepts_conditions, flush, process_registry] to self.inner);
+    forward_calls!([accepts_conditions, flush, process_registry, backend_of] to self.inner);
 
     fn capabilities(&self) -> Capabilities {
         let capabilities = self.inner.capabilities();

@@ -54,7 +54,7 @@ impl<C> fmt::Display for FramedAdapter<C> {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl<C: FrameCodec> StorageAdapter for FramedAdapter<C> {
-    forward_calls!([delete, list, list_level, accepts_conditions, flush, watch, process_registry] to self.inner);
+    forward_calls!([delete, list, list_level, accepts_conditions, flush, watch, process_registry, backend_of] to self.inner);
 
     fn capabilities(&self) -> Capabilities {
         let stored = self.inner_capabilities.limits();

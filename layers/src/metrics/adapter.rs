@@ -91,7 +91,7 @@ impl MetricsAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for MetricsAdapter {
-    forward_calls!([capabilities, accepts_conditions, flush, watch, process_registry] to self.inner);
+    forward_calls!([capabilities, accepts_conditions, flush, watch, process_registry, backend_of] to self.inner);
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
         self.call(OperationKind::Head, self.inner.head(key)).await

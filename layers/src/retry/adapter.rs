@@ -61,7 +61,7 @@ impl RetryAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for RetryAdapter {
-    forward_calls!([capabilities, accepts_conditions, process_registry] to self.inner);
+    forward_calls!([capabilities, accepts_conditions, process_registry, backend_of] to self.inner);
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
         self.call(Resend::Always, || self.inner.head(key)).await

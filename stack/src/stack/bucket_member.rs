@@ -29,7 +29,7 @@ impl fmt::Display for BucketMember {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for BucketMember {
-    forward_calls!([capabilities, accepts_conditions, head, put, delete, list, list_level, increment, batch, flush, watch, process_registry] to self.0);
+    forward_calls!([capabilities, accepts_conditions, head, put, delete, list, list_level, increment, batch, flush, watch, process_registry, backend_of] to self.0);
 
     async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
         match Announcement::of(key) {

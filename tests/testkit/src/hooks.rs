@@ -36,6 +36,7 @@ impl<H: Hooks> fmt::Display for Hooked<H> {
 impl<H: Hooks> StorageAdapter for Hooked<H> {
     forward_calls!([capabilities, head, get, put, delete, list, increment, batch, watch] to self.0);
     forward_calls!([list_level] to self.0);
+    forward_calls!([backend_of] to None);
     forward_calls!([flush, process_registry] to self.0.inner());
 
     fn accepts_conditions(&self) -> bool {

@@ -108,6 +108,7 @@ impl fmt::Display for AnywhereAdapter {
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for AnywhereAdapter {
     leasehold_core::forward_calls!([list_level] to None);
+    leasehold_core::forward_calls!([backend_of] to None);
 
     /// Returns those of the local store, because the keys with a primary must keep their
     /// conditions.

@@ -111,7 +111,7 @@ impl fmt::Display for PatternGuard {
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for PatternGuard {
     forward_calls!([list_level] to None);
-    forward_calls!([capabilities, accepts_conditions, flush, process_registry] to self.0.store.adapter());
+    forward_calls!([capabilities, accepts_conditions, flush, process_registry, backend_of] to self.0.store.adapter());
     forward_calls!(async [head, get, put, delete, increment, watch] to self.adapter().await?);
 
     fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {

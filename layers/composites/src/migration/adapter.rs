@@ -33,7 +33,7 @@ impl fmt::Display for MigrationAdapter {
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for MigrationAdapter {
     forward_calls!([list_level] to None);
-    forward_calls!([flush, watch, process_registry] to self.0.overlay.new);
+    forward_calls!([flush, watch, process_registry, backend_of] to self.0.overlay.new);
 
     fn capabilities(&self) -> Capabilities {
         let (old, new) = (self.0.overlay.old.capabilities(), self.0.overlay.new.capabilities());

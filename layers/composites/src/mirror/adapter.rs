@@ -194,7 +194,7 @@ impl fmt::Display for MirrorAdapter {
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for MirrorAdapter {
     forward_calls!([list_level] to None);
-    forward_calls!([accepts_conditions, process_registry] to self.home);
+    forward_calls!([accepts_conditions, process_registry, backend_of] to self.home);
 
     fn capabilities(&self) -> Capabilities {
         let home = self.home.capabilities();

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use futures_util::{future::try_join, stream::TryStreamExt};
 use leasehold_core::{
-    Capability, ErrorKind, GetOptions, GetResult, Key, Metadata, OmittedNames, Precondition, PutOptions,
-    Result, Store, Version,
+    Backend, Capability, ErrorKind, GetOptions, GetResult, Key, Metadata, OmittedNames, Precondition,
+    PutOptions, Result, Store, Version,
 };
 use parking_lot::Mutex;
 
@@ -98,11 +98,10 @@ impl Replica {
             }
             // A file keeps its version if it loses its attributes or becomes unreadable. That
             // does not happen in a bucket or a database, where each request costs money or time.
-            let replica = self.store.capabilities();
-            match replica.has_single_puts() || replica.supports(Capability::AtomicBatch) {
-                true => check.lock().compared += unchanged.len() as u64,
-                false => visit_pairs(unchanged, |pair| self.check_mark(pair.key, all, check)).await?,
-            }
+            let is_file = |pair: &Pair| self.store.backend_of(&pair.key) == Backend::Other;
+            let (files, others): (Vec<_>, Vec<_>) = unchanged.into_iter().partition(is_file);
+            check.lock().compared += others.len() as u64;
+            visit_pairs(files, |pair| self.check_mark(pair.key, all, check)).await?;
             visit_pairs(unknown, |pair| self.check_key(pair.key, mode, rules, all, check)).await?;
         }
         check.lock().omitted += omitted.count();

@@ -95,6 +95,7 @@ fn too_many_moves(operation: &'static str, key: &Key) -> Error {
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for PartitionedAdapter {
     leasehold_core::forward_calls!([list_level] to None);
+    leasehold_core::forward_calls!([backend_of] to None);
 
     fn capabilities(&self) -> Capabilities {
         let all = self.tables.stores.iter().map(|store| store.adapter().capabilities());

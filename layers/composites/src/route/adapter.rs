@@ -4,9 +4,10 @@ use std::{fmt, future::ready, sync::Arc};
 
 use futures_util::{future::join_all, stream::StreamExt};
 use leasehold_core::{
-    BatchOptions, Body, BoxFuture, BoxStream, Capabilities, Capability, ChangeStream, DeleteOptions, Entry,
-    Error, ErrorKind, GetOptions, GetResult, Key, ListOptions, Metadata, Operation, Outcome, PatternMap,
-    ProcessRegistry, PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait, validate_batch,
+    Backend, BatchOptions, Body, BoxFuture, BoxStream, Capabilities, Capability, ChangeStream, DeleteOptions,
+    Entry, Error, ErrorKind, GetOptions, GetResult, Key, ListOptions, Metadata, Operation, Outcome,
+    PatternMap, ProcessRegistry, PutOptions, Result, StorageAdapter, Version, WatchScope, async_trait,
+    validate_batch,
 };
 
 use super::table::RoutingTable;
@@ -43,6 +44,10 @@ impl StorageAdapter for RouteAdapter {
         let all = self.0.stores.iter().map(|store| store.capabilities());
         let common = all.reduce(Capabilities::intersection).expect("a route has a default store");
         common.weakened("a route to several stores", [Capability::AtomicBatch])
+    }
+
+    fn backend_of(&self, key: &Key) -> Backend {
+        self.0.stores[self.0.index(key)].backend_of(key)
     }
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {

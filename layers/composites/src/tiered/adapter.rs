@@ -40,7 +40,7 @@ impl fmt::Display for TieredAdapter {
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for TieredAdapter {
     forward_calls!([list_level] to None);
-    forward_calls!([watch, process_registry] to self.0.hot);
+    forward_calls!([watch, process_registry, backend_of] to self.0.hot);
 
     fn capabilities(&self) -> Capabilities {
         let (hot, cold) = (self.0.hot.capabilities(), self.0.cold.capabilities());

@@ -35,7 +35,7 @@ impl fmt::Display for FrameAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for FrameAdapter {
-    forward_calls!([capabilities, accepts_conditions, head, list_level, flush, watch, process_registry] to self.inner);
+    forward_calls!([capabilities, accepts_conditions, head, list_level, flush, watch, process_registry, backend_of] to self.inner);
 
     async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
         let guard = &self.guard;

@@ -32,7 +32,7 @@ impl fmt::Display for RoleAdapter {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for RoleAdapter {
-    forward_calls!([capabilities, accepts_conditions, flush, watch, process_registry] to self.0.inner);
+    forward_calls!([capabilities, accepts_conditions, flush, watch, process_registry, backend_of] to self.0.inner);
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
         let Some(metadata) = self.0.read("head", key, self.0.inner.head(key)).await? else { return Ok(None) };

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures_util::{
     FutureExt,
+    future::join_all,
     stream::{self, StreamExt},
 };
 use leasehold_conformance::ContentVersions;
@@ -11,13 +12,13 @@ use leasehold_core::{
     Body, BoxStream, Bytes, Capabilities, Capability, Clock, Entry, Environment, GetOptions, GetResult, Key,
     ListOptions, Metadata, Result, StorageAdapter, Store, SystemClock, async_trait,
 };
-use leasehold_layers::{FaultInjection, Metrics, OperationKind};
+use leasehold_layers::{Batch, FaultInjection, Metrics, OperationKind};
 use leasehold_memory::Memory;
 use leasehold_testkit::{Hooked, Hooks, TestClock};
 use tokio::time::{Instant, sleep};
 
 use super::{kept_texts, memory, mirror, open, text};
-use crate::Geo;
+use crate::{Geo, Route};
 
 const LATENCY: Duration = Duration::from_millis(30);
 const SECOND: Duration = Duration::from_secs(1);
@@ -268,4 +269,37 @@ async fn flush_waits_while_a_large_value_is_sent() {
     mirror.store().put("large", "x".repeat(20)).await.unwrap();
     assert_eq!(time(mirror.store().flush()).await, 20 * SECOND);
     assert_eq!(text(&copy, "large").await.unwrap().len(), 20);
+}
+
+/// Returns a route with a database for `db/**`, and `bucket` for the other keys.
+async fn route(database: Store, bucket: Store) -> Store {
+    Route::new(Store::new(Hooked(SinglePuts(bucket)))).keys("db/**", database).unwrap().open().await.unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn verify_of_a_route_without_files_reads_no_key() {
+    let (home, calls) = (bucket(), Metrics::new());
+    fill(&home.namespace("db").unwrap(), 150).await;
+    fill(&home, 150).await;
+    let replica = route(memory(), bucket()).await.with_environment(environment()).layer(calls.clone());
+    let mirror = open(&home, &replica).await;
+    mirror.run().await.unwrap();
+    let before = calls.snapshot();
+    assert_eq!(mirror.verify().await.unwrap().compared, 300);
+    assert!(calls.snapshot().since(&before).total() < 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_bucket_of_a_route_delays_no_batch_of_its_database() {
+    let calls = Metrics::new();
+    let route = route(slow(&memory(), LATENCY).layer(calls.clone()), slow(&bucket(), 10 * SECOND)).await;
+    let store = route.layer(Metrics::new()).layer(Batch::group_commit().with_environment(environment()));
+    let write = async |key: String| {
+        let put = time(async { store.put(&key, "v").await.unwrap() }).await;
+        put.max(time(async { store.delete(&key).await.unwrap() }).await)
+    };
+    let before = calls.snapshot();
+    let times = join_all((0..100).flat_map(|it| [format!("{it}"), format!("db/{it}")]).map(write)).await;
+    assert!(times.iter().skip(1).step_by(2).all(|time| *time <= 2 * LATENCY), "{times:?}");
+    assert!(calls.snapshot().since(&before).total() < 10, "the database has no group commit");
 }
