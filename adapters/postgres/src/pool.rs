@@ -4,7 +4,7 @@
 //!
 //! - They take a connection back when its caller is cancelled. Here it is closed, and counts
 //!   towards the limit until the server has ended its statement.
-//! - They open a connection for each call of a short burst. Here the calls share a few [`Lanes`],
+//! - They open a connection for each call of a short burst. Here polls share a few [`Lanes`],
 //!   because a server has few connections for all its clients.
 //! - A call waits for a connection for as long as other calls make progress, not for a fixed time.
 
@@ -19,11 +19,11 @@ use std::{
 };
 
 use futures_util::{FutureExt, future};
-use leasehold_core::{Environment, Error, ErrorKind, Result};
+use leasehold_core::{Environment, Error, ErrorKind, Key, Result, safety::InternalFolder};
 use parking_lot::Mutex;
 use tokio::{
     runtime::Handle,
-    sync::{Notify, OwnedSemaphorePermit, Semaphore},
+    sync::{Notify, OwnedSemaphorePermit, Semaphore, SemaphorePermit},
     task::JoinSet,
 };
 use tokio_postgres::types::Type;
@@ -33,7 +33,7 @@ use crate::{
     attempts::BACKOFF,
     connector::Connector,
     io_thread::IoThread,
-    lanes::{Admitted, Lanes, Target},
+    lanes::Lanes,
     session::{Access, Session},
     statements::{Parameter, Statements},
 };
@@ -103,7 +103,7 @@ impl Pool {
         let (idle, mut closer) = (Arc::<Mutex<_>>::default(), JoinSet::new());
         closer.spawn_on(close_idle(idle.clone(), environment.clone(), forget.clone()), &thread.runtime);
         Self {
-            lanes: Lanes::new(environment.clock.clone()),
+            lanes: Lanes::new(),
             connector,
             thread,
             environment,
@@ -127,15 +127,15 @@ impl Pool {
     /// - [`Timeout`](ErrorKind::Timeout) if the calls that use the connections make no progress.
     /// - The errors of [`Connector::connect`].
     pub(crate) async fn get(&self, access: Access) -> Result<Connection<'_>> {
-        self.get_for(Target::Other, access).await
+        self.get_for(None, access).await
     }
 
     /// Works like [`get`](Self::get). A call for a record of locks or clusters overtakes others.
-    pub(crate) async fn get_for(&self, target: Target<'_>, access: Access) -> Result<Connection<'_>> {
+    pub(crate) async fn get_for(&self, key: Option<&Key>, access: Access) -> Result<Connection<'_>> {
         Handle::try_current()
             .map_err(|_| Error::invalid_input("a PostgreSQL store needs a running Tokio runtime"))?;
-        let admitted = self.lanes.admit(target, access).await;
-        let permit = self.permit(target.is_record()).await?;
+        let admitted = self.lanes.admit(key, access).await;
+        let permit = self.permit(key.is_some_and(|key| InternalFolder::is_coordination(key))).await?;
         let pooled = match self.take_idle() {
             Some(pooled) => pooled,
             None => {
@@ -241,7 +241,7 @@ pub(crate) struct Connection<'a> {
     used: Option<(Pooled, OwnedSemaphorePermit)>,
     /// The monotonic time at which the call has received it.
     since: Duration,
-    _admitted: Admitted<'a>,
+    _admitted: Option<SemaphorePermit<'a>>,
 }
 
 impl Connection<'_> {

@@ -13,7 +13,6 @@ use uuid::Uuid;
 use crate::{
     attempts::Attempts,
     error::{Failure, from_postgres, standby},
-    lanes::Target,
     session::Access,
     statements::{Parameter, check_unfiltered},
     store::{Inner, Postgres},
@@ -33,7 +32,7 @@ impl Inner {
     ) -> Result<Vec<Row>> {
         let mut attempts = Attempts::new(&self.environment);
         loop {
-            let connection = self.pool.get_for(key.map_or(Target::List, Target::Key), Access::Read).await?;
+            let connection = self.pool.get_for(key, Access::Read).await?;
             let result = match key {
                 Some(_) => connection.run(statement, parameters).await,
                 // The plan of a list depends on its bounds. A general one reads all earlier pages.

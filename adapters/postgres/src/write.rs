@@ -16,7 +16,6 @@ use uuid::Uuid;
 use crate::{
     attempts::{Attempts, BACKOFF},
     error::Failure,
-    lanes::Target,
     session::Access,
     statements::{LOCK_TIMEOUT, Parameter, write_result},
     store::Inner,
@@ -144,7 +143,7 @@ impl Inner {
         let mut attempts = Attempts::new(&self.environment);
         loop {
             let operation = self.new_id();
-            let mut connection = self.pool.get_for(Target::Key(key), Access::Write).await?;
+            let mut connection = self.pool.get_for(Some(key), Access::Write).await?;
             let started = self.environment.clock.boottime();
             let all: Vec<Parameter<'_>> =
                 std::iter::once((&operation as _, Type::UUID)).chain(parameters.iter().cloned()).collect();

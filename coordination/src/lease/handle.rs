@@ -2,7 +2,7 @@
 
 use std::{fmt, future::Future, sync::Arc, time::Duration};
 
-use leasehold_core::{Error, Result, Store};
+use leasehold_core::{Error, Result, Routine, Store};
 use tokio::sync::oneshot;
 
 use super::{
@@ -195,7 +195,7 @@ impl Lease {
         let earlier_end = self.validity.end_reason();
         self.validity.end(reason);
         let (reply, result) = oneshot::channel();
-        let request = ReleaseRequest { state, prefers_delete, reply };
+        let request = ReleaseRequest { state, prefers_delete, routine: Routine::current(), reply };
         let sent = self.release.take().is_some_and(|task| task.send(request).is_ok());
         let too_late = || already_ended(&earlier_end.unwrap_or(EndReason::Expired)).with_operation("release");
         if !sent {

@@ -4,7 +4,7 @@ mod thread;
 
 use std::sync::Arc;
 
-use leasehold_core::{Error, ErrorKind, Result};
+use leasehold_core::{Error, ErrorKind, Result, Routine};
 pub(crate) use thread::RenewalThread;
 pub use thread::spawn_background;
 use tokio::sync::oneshot;
@@ -35,6 +35,8 @@ pub(crate) struct ReleaseRequest {
     pub(crate) state: LeaseState,
     /// `true` to delete the record instead, if one write is enough for that.
     pub(crate) prefers_delete: bool,
+    /// The mark of the call that has asked for the release.
+    pub(crate) routine: Option<Routine>,
     pub(crate) reply: ReleaseReply,
 }
 
@@ -58,11 +60,12 @@ impl RenewalTask {
         let mut reply = None;
         let mut releasing = false;
         let mut prefers_delete = false;
+        let mut routine = Some(Routine::Renewal);
         let mut event = Event::Woke;
         loop {
             if !releasing && let Some(request) = try_receive(&mut self.release) {
                 releasing = true;
-                (reply, prefers_delete) = begin_release(&mut machine, request);
+                (reply, prefers_delete, routine) = begin_release(&mut machine, request);
             }
             if std::mem::take(&mut prefers_delete) && self.delete(&machine).await {
                 return self.finish(End::Removed, reply);
@@ -80,13 +83,13 @@ impl RenewalTask {
                     biased;
                     request = &mut self.release => {
                         releasing = true;
-                        (reply, prefers_delete) = begin_release(&mut machine, request.ok());
+                        (reply, prefers_delete, routine) = begin_release(&mut machine, request.ok());
                         Ok(Event::Woke)
                     }
                     result = self.driver.perform(command) => result,
                 }
             } else {
-                self.driver.perform(command).await
+                Routine::mark(routine, self.driver.perform(command)).await
             };
             match result {
                 Ok(next) => {
@@ -180,17 +183,17 @@ fn try_receive(release: &mut oneshot::Receiver<ReleaseRequest>) -> Option<Option
 }
 
 /// Passes the request to the machine. Without a request, the handle was dropped: the lease is
-/// released. Returns the channel for the reply, and whether the request prefers a delete.
+/// released. Returns the channel for the reply, whether the request prefers a delete, and its mark.
 fn begin_release(
     machine: &mut RenewMachine,
     request: Option<ReleaseRequest>,
-) -> (Option<ReleaseReply>, bool) {
-    let (state, reply, prefers_delete) = match request {
-        Some(request) => (request.state, Some(request.reply), request.prefers_delete),
-        None => (LeaseState::Released, None, false),
+) -> (Option<ReleaseReply>, bool, Option<Routine>) {
+    let (state, result) = match request {
+        Some(request) => (request.state, (Some(request.reply), request.prefers_delete, request.routine)),
+        None => (LeaseState::Released, (None, false, None)),
     };
     machine.leave(state);
-    (reply, prefers_delete)
+    result
 }
 
 /// Returns the error for a release of a lease that had already ended.

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
-use leasehold_core::{Capability, Error, Result};
+use leasehold_core::{Capability, Error, Result, Routine};
 
 use super::{
     deadlock::Deadlock,
@@ -26,6 +26,8 @@ use crate::{
     watch::DeadlineWaiter,
 };
 
+/// The time after which the reads of a waiter are [polls](Routine::Poll), unless the lock is busy.
+const IDLE_AFTER: Duration = Duration::from_secs(2);
 /// The time that an owner waits before it checks for a deadlock, and between two checks.
 const DEADLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -146,10 +148,13 @@ impl LockAcquisition {
     }
 
     async fn wait_for_lock(&mut self) -> Result<Option<Lock>> {
+        let start = self.now();
         loop {
-            let round_start = self.now();
+            let (round_start, poll) = (self.now(), self.inner.ttl.poll());
+            let is_idle = round_start >= (start + IDLE_AFTER).max(self.pace.first_session_check(poll));
+            let routine = (is_idle && !self.waiter.is_over()).then_some(Routine::Poll);
             self.replace_ended_session().await?;
-            let (status, state) = match self.claim().await {
+            let (status, state) = match Routine::mark(routine, self.claim()).await {
                 // Too many processes write the record. If the outcome of the write is unknown, the
                 // next attempt resolves it.
                 Err(error) if error.is_conflict() => match self.wait {
@@ -157,7 +162,7 @@ impl LockAcquisition {
                     Wait::Try => return Err(error),
                     _ if self.waiter.is_over() => return self.withdraw().await,
                     _ => {
-                        self.waiter.pause(self.inner.ttl.poll()).await;
+                        self.waiter.pause(poll).await;
                         continue;
                     }
                 },
@@ -176,14 +181,15 @@ impl LockAcquisition {
                 self.expect_dead_claim(&state).await?;
                 continue;
             }
-            let poll = self.inner.ttl.poll();
             self.pace.update(state.token, status, self.now());
             self.inner.set_last_grant(&self.name, self.pace.last_grant());
             let first_check = self.pace.first_session_check(poll);
             // However short the wait is, it checks once. Otherwise it would replace no dead holder.
             let is_last_round = self.waiter.is_over();
             let checks_sessions = is_last_round || self.now() >= self.next_session_check.max(first_check);
-            if checks_sessions && self.checks.check_awaited(&state, &self.claim).await? {
+            if checks_sessions
+                && Routine::mark(routine, self.checks.check_awaited(&state, &self.claim)).await?
+            {
                 continue;
             }
             if is_last_round && self.checks.observe(&state, Some(&self.claim)).await? {

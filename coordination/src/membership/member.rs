@@ -8,7 +8,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use leasehold_core::{Error, ErrorKind, Result, Store};
+use leasehold_core::{Error, ErrorKind, Result, Routine, Store};
 use tokio::sync::watch;
 
 use super::{
@@ -381,6 +381,6 @@ async fn run_heartbeats(member: Weak<MemberInner>, mut status: watch::Receiver<M
             () = sleep => {}
         }
         let Some(member) = member.upgrade() else { return };
-        pause = Some(member.heartbeat().await);
+        pause = Some(Routine::mark(Some(Routine::Renewal), member.heartbeat()).await);
     }
 }

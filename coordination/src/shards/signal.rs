@@ -5,7 +5,7 @@
 
 use std::future::IntoFuture;
 
-use leasehold_core::{Key, Result, Store, WatchScope};
+use leasehold_core::{Key, Result, Routine, Store, WatchScope};
 use tokio::sync::{mpsc, watch};
 
 use crate::{
@@ -39,8 +39,8 @@ impl Signal {
             };
             tokio::select! {
                 biased;
-                () = send => {}
-                () = key.poll(&received) => {}
+                () = Routine::mark(Some(Routine::Renewal), send) => {}
+                () = Routine::mark(Some(Routine::Poll), key.poll(&received)) => {}
             }
         }))?;
         Ok(signal)

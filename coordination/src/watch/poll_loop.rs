@@ -7,7 +7,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use leasehold_core::{Backoff, Error, Result, Store, WatchScope};
+use leasehold_core::{Backoff, Error, Result, Routine, Store, WatchScope};
 
 use super::change_waiter::ChangeWaiter;
 use crate::{call::may_recover, outage::OutageLog};
@@ -124,8 +124,9 @@ impl<S: Source> Reader<S> {
                 }
                 NextRead::AfterBackoff(backoff) => self.store.environment().clock.sleep(backoff).await,
             }
-            self.next = NextRead::AfterChange;
-            match self.source.read(&self.store).await {
+            let is_first =
+                matches!(std::mem::replace(&mut self.next, NextRead::AfterChange), NextRead::Immediately);
+            match Routine::mark((!is_first).then_some(Routine::Poll), self.source.read(&self.store)).await {
                 Ok(state) => {
                     (self.failures, self.failing_since) = (0, None);
                     self.outage.succeeded();

@@ -2,7 +2,10 @@
 
 use std::{
     future::IntoFuture,
-    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
 };
 
 use futures_util::{StreamExt, future::join_all, stream};
@@ -37,15 +40,15 @@ struct Client {
 
 impl Client {
     fn connect(server: &Memory, clock: &TokioClock) -> (Self, Store) {
-        let lanes = Arc::new(Lanes::new(Arc::new(clock.clone())));
+        let lanes = Arc::new(Lanes::new());
         let client =
             Self { server: server.clone(), lanes, in_flight: watch::Sender::new(()), most: Arc::default() };
         let store = Store::new(Hooked(client.clone())).with_clock(clock.clone());
         (client, store.layer(FaultInjection::new().without_notifications()))
     }
 
-    async fn call(&self, target: Target<'_>, access: Access) {
-        let _admitted = self.lanes.admit(target, access).await;
+    async fn call(&self, key: Option<&Key>, access: Access) {
+        let _admitted = self.lanes.admit(key, access).await;
         let _connection = self.in_flight.subscribe();
         self.most.fetch_max(self.in_flight.receiver_count(), Relaxed);
         sleep(LATENCY).await;
@@ -68,29 +71,29 @@ impl Hooks for Client {
     }
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
-        self.call(Target::Key(key), Access::Read).await;
+        self.call(Some(key), Access::Read).await;
         self.server.head(key).await
     }
 
     async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
-        self.call(Target::Key(key), Access::Read).await;
+        self.call(Some(key), Access::Read).await;
         self.server.get(key, options).await
     }
 
     async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
-        self.call(Target::Key(key), Access::Write).await;
+        self.call(Some(key), Access::Write).await;
         self.server.put(key, body, options).await
     }
 
     async fn delete(&self, key: &Key, options: DeleteOptions) -> Result<()> {
-        self.call(Target::Key(key), Access::Write).await;
+        self.call(Some(key), Access::Write).await;
         self.server.delete(key, options).await
     }
 
     fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
         let client = self.clone();
         let entries = async move {
-            client.call(Target::List, Access::Read).await;
+            client.call(None, Access::Read).await;
             client.server.list(options)
         };
         stream::once(entries).flatten().boxed()
@@ -130,7 +133,7 @@ async fn many_holders_do_not_extend_a_short_wait() {
         let start = Instant::now();
         assert!(waiter.semaphore("pool", 65).within(SECOND).await.unwrap().is_none());
         assert!(start.elapsed() < SECOND * 3 / 2, "{:?}", start.elapsed());
-        sleep(PAUSE).await;
+        sleep(60 * SECOND).await;
     }
 }
 
@@ -154,39 +157,49 @@ async fn idle_worker_needs_three_connections() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lasting_load_lifts_the_limit_until_it_ends() {
-    for tasks in [3, 16] {
-        let (client, _) = Client::connect(&Memory::new(), &TokioClock::new());
-        let run = async |calls| {
-            let task = async |_| {
-                for _ in 0..calls {
-                    client.call(Target::Other, Access::Write).await;
-                }
-            };
-            let start = Instant::now();
-            client.most.store(0, Relaxed);
-            join_all((0..tasks).map(task)).await;
-            (client.most.load(Relaxed), start.elapsed())
-        };
-        let (connections, time) = run(200).await;
-        assert!(connections == tasks && time <= LATENCY * 200 + SHORT_BURST, "{connections}, {time:?}");
-        assert_eq!(run(1).await.0, tasks);
-        sleep(UNLIMITED_FOR).await;
-        assert_eq!(run(1).await.0, 2);
+async fn calls_of_the_program_have_the_pool_beside_polls() {
+    let (_, store) = Client::connect(&Memory::new(), &TokioClock::new());
+    let gets = |prefix| {
+        join_all((0..10).map(|key| store.get(format!("{prefix}/{key}")).into_future()).collect::<Vec<_>>())
+    };
+    let time = async |prefix, routine| {
+        let start = Instant::now();
+        Routine::mark(routine, gets(prefix)).await;
+        start.elapsed()
+    };
+    for prefix in ["values", "_locks", "_cluster/counters"] {
+        let times = tokio::join!(time(prefix, Some(Routine::Poll)), time(prefix, None));
+        assert_eq!(times, (5 * LATENCY, LATENCY));
+        sleep(10 * SECOND).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn call_that_hangs_delays_only_its_lane_and_not_for_long() {
-    let (lanes, session) = (Lanes::new(Arc::new(TokioClock::new())), Key::new("_locks/.sessions/a").unwrap());
-    let admit = async |access| {
+async fn busy_locks_have_the_pool() {
+    let (_, store) = Client::connect(&Memory::new(), &TokioClock::new());
+    let locks = Locks::connect(store, node(0)).await.unwrap();
+    let time = async |tasks: u32| {
+        let work = async |task| {
+            for _ in 0..100 {
+                locks.exclusive(format!("{tasks}-{task}")).await.unwrap().release().await.unwrap();
+            }
+        };
         let start = Instant::now();
-        (lanes.admit(Target::Key(&session), access).await, start.elapsed())
+        join_all((0..tasks).map(work)).await;
+        start.elapsed()
     };
-    drop((admit(Access::Read).await, admit(Access::Write).await));
-    sleep(START).await;
-    let _hanging_read = admit(Access::Read).await;
-    assert_eq!(admit(Access::Read).await.1, MAX_WAIT);
-    let (_hanging_write, wait) = admit(Access::Write).await;
-    assert_eq!((wait, admit(Access::Write).await.1), (Duration::ZERO, SHORT_BURST * 2));
+    assert!(time(1).await >= time(10).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn call_that_hangs_delays_only_its_lane_and_not_for_long() {
+    let (lanes, session) = (Lanes::new(), Key::new("_locks/.sessions/a").unwrap());
+    let admit = async |routine, access| {
+        let start = Instant::now();
+        (Routine::mark(Some(routine), lanes.admit(Some(&session), access)).await, start.elapsed())
+    };
+    let _hanging_read = admit(Routine::Poll, Access::Read).await;
+    assert_eq!(admit(Routine::Poll, Access::Read).await.1, MAX_POLL_WAIT);
+    let (_hanging_write, wait) = admit(Routine::Renewal, Access::Write).await;
+    assert_eq!((wait, admit(Routine::Renewal, Access::Write).await.1), (Duration::ZERO, MAX_RENEWAL_WAIT));
 }

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future;
 use leasehold_coordination::shards::{LeaseCoordinator, ShardCoordinator, ShardEvent};
-use leasehold_core::{Backoff, ErrorKind, Result};
+use leasehold_core::{Backoff, ErrorKind, Result, Routine};
 use tokio::{sync::oneshot, task::JoinSet};
 
 use super::{Join, backlog::Backlog, claim::Stop, claims::Claims, context::Context, worker::Worker};
@@ -147,7 +147,7 @@ async fn finish_generation(context: &Context, claims: &Claims, backlog: &mut Bac
         }
         // If this fails, the check finds that the group has not finished.
         let _ = claims.save().await;
-        match backlog.check(options).await {
+        match Routine::mark((checks > 0).then_some(Routine::Poll), backlog.check(options)).await {
             Ok(true) => return Change::GroupFinished,
             Ok(false) if backlog.generation != generation => return Change::GenerationFinished,
             Ok(false) => context.sleep(pauses.delay(checks)).await,

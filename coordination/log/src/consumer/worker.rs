@@ -4,7 +4,7 @@ use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
 
 use futures_util::StreamExt;
 use leasehold_coordination::{EndReason, FencedStore, shards::ShardGuard};
-use leasehold_core::{BoxFuture, Error, ErrorKind, Result};
+use leasehold_core::{BoxFuture, Error, ErrorKind, Result, Routine};
 
 use super::{
     claim::{Claim, State, Stop, Turn},
@@ -62,7 +62,7 @@ impl Worker {
             never = stops => match never {},
             result = Box::pin(self.write()) => result.map(|()| None),
             fenced = Box::pin(self.read()) => Err(fenced),
-            offset = Box::pin(self.idle()) => Ok(Some(offset)),
+            offset = Routine::mark(Some(Routine::Poll), self.idle()) => Ok(Some(offset)),
         };
         if let Ok(Some(offset)) = result {
             return Box::pin(self.park(offset)).await;

@@ -7,6 +7,7 @@
 use std::{collections::HashMap, sync::Weak};
 
 use futures_util::future::BoxFuture;
+use leasehold_core::Routine;
 
 use super::balancer::Balancer;
 use crate::{
@@ -25,8 +26,8 @@ pub(super) async fn resume_after(
     let Some((leases, ttl)) = balancer.upgrade().map(|it| (it.leases.clone(), it.ttl)) else { return };
     tokio::select! {
         biased;
-        () = work => {}
-        () = Box::pin(taken(&leases, ttl, shard, token)) => return,
+        () = Routine::mark(Some(Routine::Poll), work) => {}
+        () = Routine::mark(Some(Routine::Poll), taken(&leases, ttl, shard, token)) => return,
     }
     // Without a lease, the next round of the balancer replaces the shard, or reports the error.
     if let Ok(Some(lease)) = leases.acquire(lease_name(shard)).ttl(ttl).without_observation().try_now().await

@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use leasehold_core::{BoxFuture, Result, async_trait};
+use leasehold_core::{BoxFuture, Result, Routine, async_trait};
 
 use super::{balancer::Balancer, parking};
 use crate::{
@@ -56,7 +56,7 @@ impl ReleaseHandle for LeaseRelease {
         let revoked = self.balancer.upgrade().and_then(|balancer| balancer.park(self.shard, self.token));
         let Some(mut revoked) = revoked else { return self.release().await };
         if let Some(lease) = self.lease.take() {
-            lease.release().await?;
+            Routine::mark(Some(Routine::Renewal), lease.release()).await?;
         }
         tokio::select! {
             biased;

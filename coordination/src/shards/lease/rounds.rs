@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use leasehold_core::{Error, Result};
+use leasehold_core::{Error, Result, Routine};
 use tokio::sync::{Notify, watch};
 
 use super::{
@@ -67,7 +67,7 @@ impl Rounds {
     /// Performs one round, and waits for the next. Returns `None` if the task must end.
     async fn next(&mut self) -> Option<()> {
         let environment = self.members.store().environment().clone();
-        let view = self.read_members().await;
+        let view = Routine::mark(Some(Routine::Poll), self.read_members()).await;
         let listed_at = environment.clock.monotonic();
         let balancer = self.balancer.upgrade().filter(|balancer| balancer.is_balancing())?;
         let shortest_interval = environment.jitter(balancer.ttl.poll());
