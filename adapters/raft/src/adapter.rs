@@ -16,8 +16,9 @@ use leasehold_core::{
 };
 use leasehold_grpc::{Answer, IncomingCall};
 use leasehold_remote::protocol::{
-    BatchOperation, BatchRequest, IncrementRequest, OutcomeRequest, OutcomeResponse, ReplicatedStore,
-    Session, SessionEnded, WriteId, WriteResponse, fits_into_request, to_message, to_outcome,
+    BatchOperation, BatchRequest, ClusterAccess, IncrementRequest, OutcomeRequest, OutcomeResponse,
+    ReplicatedStore, Session, SessionEnded, WriteId, WriteResponse, fits_into_request, to_message,
+    to_outcome,
 };
 
 use crate::{
@@ -305,6 +306,10 @@ impl GroupStore {
 impl ReplicatedStore for GroupStore {
     fn group(&self) -> u64 {
         self.group.id
+    }
+
+    fn access(&self) -> tokio::sync::watch::Receiver<ClusterAccess> {
+        self.group.access.subscribe()
     }
 
     async fn start_session(&self) -> Result<u64> {

@@ -24,6 +24,7 @@ pub struct NodeBuilder {
     pub(crate) tls: Option<Tls>,
     pub(crate) token: Option<String>,
     pub(crate) accepted_tokens: Vec<AccessToken>,
+    pub(crate) is_anonymous: bool,
     pub(crate) max_value_bytes: u64,
     pub(crate) max_state_bytes: u64,
     pub(crate) heartbeat: Duration,
@@ -43,7 +44,8 @@ impl Node {
     /// Returns a builder for the member `name`, which stores everything in `directory`.
     ///
     /// Call [`create_group`](NodeBuilder::create_group) once on one host. Other members need its
-    /// address as a [peer](NodeBuilder::peer).
+    /// address as a [peer](NodeBuilder::peer). Each member needs a [token](NodeBuilder::token) or
+    /// [certificates](NodeBuilder::tls).
     pub fn builder(name: impl Into<String>, directory: impl Into<PathBuf>) -> NodeBuilder {
         NodeBuilder {
             name: name.into(),
@@ -57,6 +59,7 @@ impl Node {
             tls: None,
             token: None,
             accepted_tokens: Vec::new(),
+            is_anonymous: false,
             max_value_bytes: 1 << 20,
             max_state_bytes: 2 << 30,
             heartbeat: Duration::from_millis(250),
@@ -120,8 +123,7 @@ impl NodeBuilder {
     /// Sets the certificate of the member, its private key, and the certificate authority (CA) that
     /// has signed the certificates of all members and clients, as PEM text.
     ///
-    /// A certificate has the rights of its [`Role`](leasehold_remote::Role), or all rights without
-    /// one.
+    /// A certificate has the rights of its [`Role`](leasehold_remote::Role).
     #[must_use]
     pub fn tls(
         mut self,
@@ -147,6 +149,14 @@ impl NodeBuilder {
     #[must_use]
     pub fn accept_token(mut self, token: AccessToken) -> Self {
         self.accepted_tokens.push(token);
+        self
+    }
+
+    /// Lets a member without tokens and certificates accept every caller that can connect. Use this
+    /// only in tests.
+    #[must_use]
+    pub fn anonymous(mut self) -> Self {
+        self.is_anonymous = true;
         self
     }
 

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use leasehold_core::{Error, Result};
-use leasehold_remote::{AccessToken, ServerCredentials, protocol::to_header};
+use leasehold_remote::{
+    AccessToken, ServerCredentials,
+    protocol::{pem_role, to_header},
+};
 use parking_lot::RwLock;
 
 use crate::{
@@ -24,6 +27,7 @@ impl Node {
     /// certificate is invalid, or if the change turns tokens or TLS on or off. Nothing is changed
     /// then.
     pub fn set_credentials(&self, settings: &NodeBuilder) -> Result<()> {
+        settings.check_credentials(self.group.needs_roles())?;
         let own = settings.own_credentials()?;
         self.server.set_credentials(&settings.server_credentials())?;
         *self.credentials.write() = own;
@@ -47,8 +51,26 @@ impl NodeBuilder {
     }
 
     /// Returns `true` if callers need neither an access token nor a certificate.
-    pub(crate) fn is_anonymous(&self) -> bool {
+    pub(crate) fn lacks_credentials(&self) -> bool {
         self.tls.is_none() && self.tokens().next().is_none()
+    }
+
+    /// Checks that the member identifies its callers, and that other members would accept it.
+    pub(crate) fn check_credentials(&self, needs_roles: bool) -> Result<()> {
+        if self.lacks_credentials() && !self.is_anonymous {
+            return Err(Error::invalid_input(
+                "each user of this machine could change the cluster; give its members and clients one long \
+                 random access token, in LEASEHOLD_ACCESS_TOKEN or with NodeBuilder::token",
+            ));
+        }
+        let lacks_role = self.tls.as_ref().is_some_and(|tls| pem_role(&tls.certificate).is_none());
+        if needs_roles && lacks_role && self.tokens().next().is_none() {
+            return Err(Error::invalid_input(
+                "the certificate of the member has no role, so it is that of a client; use one from `leasehold \
+                 cert member` or with OU=leasehold-member, or add access tokens",
+            ));
+        }
+        Ok(())
     }
 
     fn tokens(&self) -> impl Iterator<Item = AccessToken> {

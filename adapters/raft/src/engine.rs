@@ -4,6 +4,7 @@ mod cause;
 mod config;
 mod convert;
 pub mod fuzzing;
+mod incoming_snapshot;
 mod log;
 mod log_check;
 mod machine;
@@ -20,6 +21,7 @@ mod types;
 mod view;
 
 pub(crate) use config::vote_timeout;
+pub(crate) use incoming_snapshot::IncomingSnapshot;
 pub(crate) use log::{Log, LogStatus, cannot_open};
 pub(crate) use machine::{Machine, SharedReplica};
 pub(crate) use network::Network;

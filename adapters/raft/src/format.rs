@@ -3,6 +3,7 @@
 //! | part of format 1 | definition |
 //! |---|---|
 //! | `state/identity` | `identity.rs` |
+//! | `state/access` | `access.rs` |
 //! | `state/log-end` | `log_end.rs` |
 //! | `state/incarnations` | `incarnations.rs` |
 //! | `state/recovery` | `recovery/record.rs` |

@@ -7,9 +7,12 @@ use std::{
 
 use leasehold_core::{Backoff, Bytes, Environment, Error, ErrorKind, Result, Store};
 use leasehold_grpc::{Calls, ConnectionFailure, Request};
-use leasehold_remote::protocol::{OutcomeResponse, Session, SessionEnded, conditions_unsupported};
+use leasehold_remote::protocol::{
+    ClusterAccess, OutcomeResponse, Session, SessionEnded, conditions_unsupported,
+};
 use parking_lot::Mutex;
 use prost::Message;
+use tokio::sync::watch;
 use tonic::Status;
 
 use crate::{
@@ -48,6 +51,7 @@ pub(crate) struct Group {
     pub(crate) log: Arc<dyn LogStatus>,
     pub(crate) log_limit: LogLimit,
     pub(crate) admission: Admission,
+    pub(crate) access: watch::Sender<ClusterAccess>,
     /// The files of this member, except its log.
     pub(crate) state: Store,
     pub(crate) snapshots: SnapshotFiles,

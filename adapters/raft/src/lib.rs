@@ -40,6 +40,7 @@ mod identity;
 mod log_end;
 mod messages;
 
+mod access;
 mod adapter;
 mod engine;
 mod read_barrier;

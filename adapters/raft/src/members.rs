@@ -69,7 +69,7 @@ impl Group {
                 ));
             }
         }
-        Ok(ChangeResponse { group: self.id })
+        Ok(ChangeResponse { group: self.id, needs_roles: self.needs_roles() })
     }
 
     /// Returns whether this member is the leader, and the change replaces or removes it.

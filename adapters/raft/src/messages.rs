@@ -12,9 +12,9 @@ use leasehold_grpc::Request;
 
 pub(crate) use self::{
     consensus::{
-        AppendRequest, AppendResponse, ReadIndexRequest, ReadIndexResponse, SnapshotRequest,
-        SnapshotResponse, TransferRequest, TransferResponse, VoteRequest, VoteResponse, WriteRequest,
-        WriteResponse,
+        AppendRequest, AppendResponse, OffsetRequest, OffsetResponse, ReadIndexRequest, ReadIndexResponse,
+        SnapshotRequest, SnapshotResponse, TransferRequest, TransferResponse, VoteRequest, VoteResponse,
+        WriteRequest, WriteResponse,
     },
     entries::{
         CommandKind, CommandMessage, EntryMessage, LimitedCommand, LogIdMessage, Member, MembershipMessage,
@@ -41,6 +41,7 @@ calls! {
     "Append": AppendRequest => AppendResponse;
     "Vote": VoteRequest => VoteResponse;
     "InstallSnapshot": SnapshotRequest => SnapshotResponse; // a stream of requests
+    "GetSnapshotOffset": OffsetRequest => OffsetResponse;
     "TransferLeader": TransferRequest => TransferResponse;
     "Write": WriteRequest => WriteResponse;
     "GetReadIndex": ReadIndexRequest => ReadIndexResponse;

@@ -28,7 +28,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 /// # let directory = directory.path();
 /// use leasehold_raft::Node;
 ///
-/// let builder = Node::builder("a", directory).listen("127.0.0.1:0");
+/// let builder = Node::builder("a", directory).listen("127.0.0.1:0").token("a-long-random-text");
 /// builder.create_group().await?;
 /// let node = builder.start().await?;
 /// node.store().put("greeting", "hello").await?;

@@ -114,7 +114,7 @@ impl Peers {
     /// Returns a new connection to the member of this cluster that runs at an address.
     pub(crate) fn calls_to_any_member(&self, address: &str) -> Result<Calls> {
         let _runtime = self.0.runtime.enter();
-        Ok((self.0.connect)(address)?.with_metadata(GROUP, to_metadata(self.0.group)))
+        Ok(in_group((self.0.connect)(address)?, self.0.group))
     }
 
     /// Ends the calls that are sending log entries. The leader retries them.
@@ -153,6 +153,11 @@ pub(crate) fn connect(address: &str, credentials: &SharedCredentials) -> Result<
         request
     });
     Ok(Calls::new(channel, MAX_MESSAGE_BYTES).with_shared_stream(KEEP_ALIVE_INTERVAL / 2))
+}
+
+/// Returns `calls` that only a member of the cluster `group` accepts.
+pub(crate) fn in_group(calls: Calls, group: u64) -> Calls {
+    calls.with_metadata(GROUP, to_metadata(group))
 }
 
 /// Checks that a call is meant for this member.

@@ -16,9 +16,10 @@ use crate::{
     group::Group,
     messages::{
         AnnounceRequest, AppendRequest, AppendResponse, Change, ChangeRequest, ChangeResponse,
-        CheckMemberRequest, ChecksumRequest, CommandKind, CommandMessage, Greeting, ReadIndexRequest,
-        ReadIndexResponse, SnapshotRequest, SnapshotResponse, StatusRequest, StatusResponse, TransferRequest,
-        TransferResponse, VoteRequest, VoteResponse, WriteRequest, WriteResponse,
+        CheckMemberRequest, ChecksumRequest, CommandKind, CommandMessage, Greeting, OffsetRequest,
+        OffsetResponse, ReadIndexRequest, ReadIndexResponse, SnapshotRequest, SnapshotResponse,
+        StatusRequest, StatusResponse, TransferRequest, TransferResponse, VoteRequest, VoteResponse,
+        WriteRequest, WriteResponse,
     },
     peers::check_receiver,
 };
@@ -36,6 +37,7 @@ impl Group {
             AppendRequest::PATH => Box::pin(call.unary(move |request| self.append(request))),
             VoteRequest::PATH => Box::pin(call.unary(move |request| self.vote(request))),
             SnapshotRequest::PATH => Box::pin(call.requests(move |requests| self.install_snapshot(requests))),
+            OffsetRequest::PATH => Box::pin(call.unary(move |request| self.snapshot_offset(request))),
             TransferRequest::PATH => Box::pin(call.unary(move |request| self.transfer_leader(request))),
             WriteRequest::PATH => Box::pin(call.unary(move |request| self.write(request))),
             ReadIndexRequest::PATH => Box::pin(call.unary(move |request| self.read_index(request))),
@@ -112,6 +114,10 @@ impl Group {
         self.raft.answer_vote(request).await
     }
 
+    async fn snapshot_offset(self: Arc<Self>, request: OffsetRequest) -> Result<OffsetResponse, Status> {
+        Ok(OffsetResponse { offset: self.peers.transfers().snapshot.offset(&request.name).await })
+    }
+
     async fn install_snapshot(
         self: Arc<Self>,
         mut requests: Requests<SnapshotRequest>,
@@ -123,8 +129,9 @@ impl Group {
             let interrupted = |status: Status| Error::new(ErrorKind::Unavailable, status.message());
             request.map(|request| request.content).map_err(interrupted)
         });
-        let content = stream::iter([Ok(first.content)]).chain(rest).boxed();
-        let file = self.snapshots.receive(content).await.map_err(|error| to_status(&error))?;
+        let content = stream::iter([Ok(first.content.clone())]).chain(rest).boxed();
+        let file = self.peers.transfers().snapshot.receive(&self.snapshots, first, content).await;
+        let file = file.map_err(|error| to_status(&error))?;
         // An incomplete file must not reach openraft: a failed installation stops the member.
         let snapshot = match file.check().await {
             Ok(snapshot) => snapshot,

@@ -17,11 +17,13 @@ use parking_lot::Mutex;
 use tokio::{
     net::{TcpSocket, lookup_host},
     runtime::Handle,
+    sync::watch,
     task::JoinSet,
 };
 
 use crate::{
     Node, NodeBuilder, ReadConsistency,
+    access::AccessRecord,
     adapter::GroupStore,
     admission::Admission,
     builder::MAX_VALUE_BYTES,
@@ -32,7 +34,7 @@ use crate::{
     identity::Identity,
     incarnations::{Incarnations, Refusal},
     log_end::LogEnd,
-    messages::{Incarnation, Member, StatusRequest},
+    messages::{ChangeResponse, Incarnation, Member, StatusRequest},
     node::Consensus,
     peers::{self, Peers, SharedCredentials},
     read_barrier::ReadBarrier,
@@ -52,11 +54,13 @@ impl NodeBuilder {
     /// Creates a cluster whose only member is this one. Then [`start`](Self::start) it.
     ///
     /// # Errors
-    /// - [`InvalidInput`](ErrorKind::InvalidInput) if the directory belongs to a member already, or
-    ///   if a peer responds, because it belongs to another cluster.
+    /// - [`InvalidInput`](ErrorKind::InvalidInput) if the directory belongs to a member already, if
+    ///   a peer responds, because it belongs to another cluster, or if the member has neither an
+    ///   access token nor a certificate with a role.
     /// - Other kinds if the directory cannot be written.
     pub async fn create_group(&self) -> Result<()> {
         self.check_settings()?;
+        self.check_credentials(true)?;
         let with_cure = |error| self.with_cure(error);
         let state = self.open_state().await.map_err(with_cure)?;
         // A member that still waits for a cluster can create it.
@@ -77,6 +81,9 @@ impl NodeBuilder {
         parts.raft.create_group(members).await?;
         parts.raft.stop().await;
         parts.log_end.update().await?;
+        if !self.lacks_credentials() {
+            AccessRecord { needs_roles: true }.write(&state).await?;
+        }
         // Until the identity exists, the cluster has not been used.
         identity.write(&state).await
     }
@@ -84,8 +91,9 @@ impl NodeBuilder {
     /// Starts the member. If its directory is new, it first joins the cluster of its peers.
     ///
     /// # Errors
-    /// - [`InvalidInput`](ErrorKind::InvalidInput) if a setting is invalid, if a new member has no
-    ///   peers, if the cluster has a member with this name, or if a recovery was interrupted.
+    /// - [`InvalidInput`](ErrorKind::InvalidInput) if a setting is invalid, if the member has no
+    ///   credentials, if a new member has no peers, if the cluster has a member with this name, or
+    ///   if a recovery was interrupted.
     /// - [`Unavailable`](ErrorKind::Unavailable) if no peer accepts the new member within a minute,
     ///   if the address cannot be used, or if another member reports that the directory is a clone.
     ///   Also if a member has ever reported that a recovery has replaced the cluster.
@@ -102,12 +110,15 @@ impl NodeBuilder {
         let socket = bind(&self.listen).await.map_err(cannot_listen)?;
         let address = socket.local_addr().map_err(cannot_listen)?;
         check_encryption(address, self.tls.is_some())?;
+        self.check_credentials(false)?;
         let member = self.member(self.address.clone().unwrap_or_else(|| address.to_string()));
         let with_cure = |error| self.with_cure(error);
         let state = self.open_state().await.map_err(with_cure)?;
         let former_groups = self.former_groups(&state).await.map_err(with_cure)?;
         let identity = self.join(&state, &member).await.map_err(with_cure)?;
         let (id, group) = (identity.member, identity.group.expect("the member has joined its cluster"));
+        let access = AccessRecord::read(&state).await.map_err(with_cure)?;
+        self.check_credentials(access.is_some_and(|access| access.needs_roles))?;
         let peers = connect_peers(group, credentials.clone());
         let parts = self.open_raft(&state, id, identity.has_log, &peers).await;
         let Parts { raft, replica, log, log_end, snapshots } = parts.map_err(with_cure)?;
@@ -127,6 +138,7 @@ impl NodeBuilder {
             log: Arc::new(log),
             log_limit: LogLimit::new(self.snapshot_interval),
             admission: Admission::default(),
+            access: watch::Sender::new(access.map(AccessRecord::to_access).unwrap_or_default()),
             state,
             snapshots,
             peers,
@@ -143,17 +155,13 @@ impl NodeBuilder {
             stop_reason: OnceLock::new(),
         });
         group.check_start(&self.peers).await?;
-        group.raft.enable_elections();
-        let store = GroupStore::new(group.clone(), ReadConsistency::Latest);
-        let server = StoreServer::new(Store::new(store.clone()))
-            .credentials(self.server_credentials())
-            .zone(&self.zone)
-            .max_connections(self.max_connections)
-            .replicated(Arc::new(store));
-        let server = if self.is_anonymous() { server.anonymous() } else { server };
-        let server = server.serve(socket.listen(BACKLOG).map_err(cannot_listen)?)?;
-        let url = format!("leasehold://{}", member.address);
         let mut tasks = JoinSet::new();
+        if access.is_none() && self.tls.is_none() && !self.lacks_credentials() {
+            tasks.spawn(group.clone().require_token_after(group.admit_anonymous_members().await));
+        }
+        group.raft.enable_elections();
+        let server = self.server(&group).serve(socket.listen(BACKLOG).map_err(cannot_listen)?)?;
+        let url = format!("leasehold://{}", member.address);
         tasks.spawn(group.clone().announce_address(member.address.clone(), self.peers));
         tasks.spawn(group.clone().update_members(member));
         tasks.spawn(group.clone().compact_log());
@@ -164,6 +172,16 @@ impl NodeBuilder {
         tasks.spawn(log_end.clone().update_regularly(group.clone()));
         tasks.spawn(group.clone().greet_regularly(log_end.clone()));
         Ok(Node { group, url, server, credentials, log_end, _tasks: tasks, _consensus: consensus })
+    }
+
+    fn server(&self, group: &Arc<Group>) -> StoreServer {
+        let store = GroupStore::new(group.clone(), ReadConsistency::Latest);
+        let server = StoreServer::new(Store::new(store.clone()))
+            .credentials(self.server_credentials())
+            .zone(&self.zone)
+            .max_connections(self.max_connections)
+            .replicated(Arc::new(store));
+        if self.lacks_credentials() { server.anonymous() } else { server }
     }
 
     /// Checks the settings, and that the other members can connect to the address of this one.
@@ -229,7 +247,10 @@ impl NodeBuilder {
                 identity
             }
         };
-        let group = self.ask_peers(identity.member, member).await?;
+        let ChangeResponse { group, needs_roles } = self.ask_peers(identity.member, member).await?;
+        if needs_roles {
+            AccessRecord { needs_roles }.write(state).await?;
+        }
         let identity = Identity { group: Some(group), ..identity };
         identity.write(state).await?;
         Ok(identity)
@@ -259,7 +280,7 @@ impl NodeBuilder {
         }
     }
 
-    async fn ask_peers(&self, id: u64, member: &Member) -> Result<u64> {
+    async fn ask_peers(&self, id: u64, member: &Member) -> Result<ChangeResponse> {
         let request = Group::join_request(id, member.clone());
         let deadline = self.environment.clock.monotonic() + JOIN_TIMEOUT;
         loop {
@@ -267,7 +288,7 @@ impl NodeBuilder {
             for peer in &self.peers {
                 let calls = peers::connect(peer, &self.credentials()?)?;
                 match calls.unary(request.clone()).await {
-                    Ok(response) => return Ok(response.group),
+                    Ok(response) => return Ok(response),
                     Err(status) => {
                         let error = to_error(status);
                         if error.kind() == ErrorKind::InvalidInput {

@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
 
-use crate::engine::Progress;
+use crate::engine::{IncomingSnapshot, Progress};
 
 /// The transfers of snapshots between this member and the others.
 #[derive(Debug, Default)]
@@ -13,6 +13,7 @@ pub(crate) struct Transfers {
     receivers: Mutex<HashMap<u64, u64>>,
     /// Has a clone for each snapshot that this member receives.
     incoming: Arc<()>,
+    pub(crate) snapshot: IncomingSnapshot,
 }
 
 impl Transfers {

@@ -86,7 +86,10 @@ pub mod protocol {
             OutcomeRequest, OutcomeResponse, PutTarget, WriteId, WriteResponse,
         },
         open::to_header,
-        server::{ReplicatedStore, certificate_role, check_encryption, tls_config, to_batch_result},
+        server::{
+            ClusterAccess, ReplicatedStore, certificate_role, check_encryption, pem_role, tls_config,
+            to_batch_result,
+        },
         session::{OpenWrite, Session},
     };
 }

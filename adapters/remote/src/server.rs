@@ -30,8 +30,8 @@ pub use access::AccessToken;
 pub use content::to_batch_result;
 use credentials::Policy;
 pub use credentials::ServerCredentials;
-pub use replicated::ReplicatedStore;
-pub use role::{Role, certificate_role};
+pub use replicated::{ClusterAccess, ReplicatedStore};
+pub use role::{Role, certificate_role, pem_role};
 use service::StoreService;
 use sessions::Sessions;
 pub use tls::tls_config;
@@ -169,7 +169,8 @@ impl StoreServer {
                 "the server needs credentials; set an access token, or a CA for client certificates"
             }));
         }
-        let policy = self.credentials.parse()?;
+        let cluster = self.replicated.as_ref().map(|store| store.access());
+        let policy = self.credentials.parse(cluster)?;
         let server = Server::builder()
             .max_concurrent_streams(MAX_CALLS)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -250,7 +251,7 @@ impl StoreServerHandle {
     /// invalid, or if the change turns tokens, TLS or client certificates on or off. Nothing is
     /// changed then.
     pub fn set_credentials(&self, credentials: &ServerCredentials) -> Result<()> {
-        let policy = credentials.parse()?;
+        let policy = credentials.parse(self.policy.borrow().cluster.clone())?;
         policy.check_replaces(&self.policy.borrow())?;
         self.policy.send_replace(Arc::new(policy));
         Ok(())

@@ -5,7 +5,6 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use leasehold::remote::{Role, protocol::certificate_role};
 use x509_parser::{extensions::GeneralName, pem::Pem};
 
 use crate::output;
@@ -21,11 +20,6 @@ pub(crate) enum Usage {
     Server,
     /// A member is a server, and a client of the other members.
     Member,
-}
-
-/// Returns the role of the first certificate in PEM text, or `None` if it names none.
-pub(crate) fn read_role(text: &str) -> Option<Role> {
-    certificate_role(&certificates(text).next()?.contents)
 }
 
 /// Returns the earliest end of the certificates in PEM text, in seconds since 1970.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use leasehold::{
     Clock, SystemClock,
-    remote::{AccessToken, Role},
+    remote::{AccessToken, Role, protocol::pem_role},
 };
 
 use super::{
@@ -183,6 +183,6 @@ impl AccessTexts {
     }
 
     fn role(&self) -> Option<Role> {
-        certificates::read_role(&self.certificate.as_ref()?.text)
+        pem_role(self.certificate.as_ref()?.text.as_bytes())
     }
 }

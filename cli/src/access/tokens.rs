@@ -3,6 +3,9 @@
 use leasehold::remote::{AccessToken, Role};
 use serde::Deserialize;
 
+/// The environment variable with the access token.
+pub(crate) const VARIABLE: &str = "LEASEHOLD_ACCESS_TOKEN";
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct TokenFile {
@@ -28,9 +31,9 @@ enum TokenAccess {
     Member,
 }
 
-/// Returns the access token in `LEASEHOLD_ACCESS_TOKEN`, or `None` if it is not set.
+/// Returns the access token in [`VARIABLE`], or `None` if it is not set.
 pub(crate) fn from_environment() -> Option<AccessToken> {
-    let text = std::env::var("LEASEHOLD_ACCESS_TOKEN").ok().filter(|text| !text.is_empty())?;
+    let text = std::env::var(VARIABLE).ok().filter(|text| !text.is_empty())?;
     // `$(cat FILE)` keeps a byte order mark and a carriage return.
     Some(AccessToken::new(text.trim_start_matches('\u{feff}').trim_ascii()))
 }

@@ -54,8 +54,8 @@ Programs use the store at any member:
 
 `leasehold cert` creates certificates for members, administrators and clients. With \
 tokens = \"FILE\", callers need one of its access tokens, as for `serve store`. Their access can \
-also be admin or member. Otherwise, if LEASEHOLD_ACCESS_TOKEN is set, all members and clients need \
-the same one.
+also be admin or member. Otherwise, all members and clients need the same one in \
+LEASEHOLD_ACCESS_TOKEN. With certificates, tokens are optional.
 
 A member reads its access tokens and certificates again when their files change, and on HUP.
 

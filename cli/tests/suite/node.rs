@@ -15,14 +15,21 @@ use std::{
     thread,
 };
 
+use leasehold::{Store, remote::Remote};
 use leasehold_conformance::{Effort, Fixture, Options, Subject};
 use leasehold_fault_proxy::ReservedPort;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::support::{Outcome, Running, leasehold, run, wait_for};
+use crate::support::{Outcome, Running, SHARED_TOKEN, leasehold, run, wait_for};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
+
+/// Opens the store of a group with the access token of its members.
+async fn connect(url: &str) -> leasehold::Result<Store> {
+    let addresses = url.trim_start_matches("leasehold://").split(',');
+    Ok(Store::new(Remote::connect(addresses).token(SHARED_TOKEN).await?))
+}
 
 /// A group of three members.
 struct Group {
@@ -165,7 +172,7 @@ fn history_is_linearizable_while_leaders_fail() {
                 let url = url.clone();
                 let open = move || {
                     let (url, namespace) = (url.clone(), namespace.clone());
-                    async move { leasehold::open(&url).await?.namespace(namespace) }
+                    async move { connect(&url).await?.namespace(namespace) }
                 };
                 ready(Ok(Fixture::new(open)))
             });
@@ -230,7 +237,7 @@ fn acknowledged_writes_survive_power_failures_of_all_members() {
     }
     let mut group = Group::start_in(directory);
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let store = runtime.block_on(leasehold::open(&group.url())).unwrap();
+    let store = runtime.block_on(connect(&group.url())).unwrap();
     let (sender, acknowledged) = mpsc::channel();
     for writer in 0..8 {
         let (store, sender) = (store.clone(), sender.clone());
@@ -267,7 +274,7 @@ fn acknowledged_writes_survive_power_failures_of_all_members() {
 fn write_to_a_paused_leader_is_applied_once() {
     let group = Group::start();
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let store = runtime.block_on(leasehold::open(&group.url())).unwrap();
+    let store = runtime.block_on(connect(&group.url())).unwrap();
     let increment = || runtime.block_on(store.increment("n", 1)).unwrap();
     // These writes show the client which member is the leader.
     (1..=20).for_each(|sum| assert_eq!(increment(), sum));

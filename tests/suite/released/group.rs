@@ -31,7 +31,13 @@ async fn reserve_addresses() -> TcpListener {
 }
 
 async fn start(sample: &Sample, name: &str, address: &str) -> Node {
-    Node::builder(name, sample.path(name)).listen(address).retry_time(TIMEOUT).start().await.unwrap()
+    Node::builder(name, sample.path(name))
+        .anonymous()
+        .listen(address)
+        .retry_time(TIMEOUT)
+        .start()
+        .await
+        .unwrap()
 }
 
 #[tokio::test]

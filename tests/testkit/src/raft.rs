@@ -47,6 +47,7 @@ impl Cluster {
             cluster.ports.push(ReservedPort::new().unwrap());
             let builder = Node::builder(format!("node-{index}"), cluster.path(index))
                 .listen(cluster.address(index))
+                .anonymous()
                 .heartbeat(Duration::from_millis(100))
                 .snapshot_interval(500)
                 .max_value_bytes(16 << 20)

@@ -14,7 +14,7 @@ use openraft::{
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::{
     snapshot_files::{Snapshot, SnapshotFile},
@@ -22,7 +22,9 @@ use super::{
 };
 use crate::{
     format,
-    messages::{self, AppendRequest, AppendResponse, Member, SnapshotRequest, TransferRequest},
+    messages::{
+        self, AppendRequest, AppendResponse, Member, OffsetRequest, SnapshotRequest, TransferRequest,
+    },
     peers::Peers,
 };
 
@@ -141,13 +143,22 @@ impl RaftNetworkV2<Types> for Connection {
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let file = snapshot.snapshot;
-        let content = file.content().await.map_err(|error| {
+        let name = file.name().to_owned();
+        let offset = match self.calls()?.unary(OffsetRequest { name: name.clone() }).await {
+            Ok(response) => response.offset,
+            Err(status) if status.code() == Code::Unimplemented => 0,
+            Err(status) => return Err(to_error(&status).into()),
+        };
+        let content = file.open_at(offset).await.map_err(|error| {
             file.set_damaged();
             StreamingError::Network(NetworkError::new(&error))
         })?;
-        let first = SnapshotRequest { vote: Some(vote.into()), ..SnapshotRequest::default() };
+        let (vote, size) = (Some(vote.into()), content.metadata.size);
+        let first = SnapshotRequest { vote, name, offset, size, ..SnapshotRequest::default() };
         // If reading fails, the stream ends too early, and the receiver rejects the snapshot.
         let rest = content
+            .body
+            .into_stream()
             .take_while(|content| future::ready(content.is_ok()))
             .filter_map(|content| future::ready(content.ok()))
             .map(|content| SnapshotRequest { content, ..SnapshotRequest::default() });

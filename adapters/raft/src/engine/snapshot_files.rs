@@ -6,7 +6,7 @@ use std::sync::{
 };
 
 use futures_util::stream::{self, StreamExt};
-use leasehold_core::{Body, BoxStream, Bytes, ErrorKind, Result, Store};
+use leasehold_core::{Body, BoxStream, ByteRange, Bytes, ErrorKind, Object, Result, Store};
 use openraft::type_config::alias::SnapshotOf;
 use tokio::sync::{Mutex, mpsc};
 
@@ -77,6 +77,10 @@ impl SnapshotFiles {
         SnapshotFile { store: self.store.clone(), name: name.into(), is_damaged: Arc::default() }
     }
 
+    pub(super) fn new_name(&self) -> String {
+        format!("{:016x}", self.store.environment().random.next_u64())
+    }
+
     /// Writes a snapshot of `replica`.
     pub(crate) async fn write(&self, replica: Replica) -> Result<SnapshotFile> {
         let (sender, parts) = mpsc::channel(4);
@@ -95,7 +99,7 @@ impl SnapshotFiles {
         for name in unused {
             self.store.delete(&*name).await?;
         }
-        let file = self.file(&format!("{:016x}", self.store.environment().random.next_u64()));
+        let file = self.file(&self.new_name());
         self.store.put(&*file.name, Body::from_stream(content, None)).await?;
         self.unselected.lock().push(file.name.clone());
         Ok(file)
@@ -165,10 +169,18 @@ async fn oldest_intact(files: &[SnapshotFile], purged: Option<LogId>) -> Result<
 }
 
 impl SnapshotFile {
-    /// Returns the content, to send it to another member.
-    pub(crate) async fn content(&self) -> Result<BoxStream<'static, Result<Bytes>>> {
-        let object = self.store.get(&*self.name).await?;
-        Ok(object.ok_or_else(|| damaged("a snapshot is missing"))?.body.into_stream())
+    pub(super) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns the content from `offset` on, to send it to another member.
+    pub(super) async fn open_at(&self, offset: u64) -> Result<Object> {
+        let object = self.store.get(&*self.name).range(ByteRange::Offset(offset)).await?;
+        object.ok_or_else(|| damaged("a snapshot is missing"))
+    }
+
+    async fn content(&self) -> Result<BoxStream<'static, Result<Bytes>>> {
+        Ok(self.open_at(0).await?.body.into_stream())
     }
 
     /// Records that the file cannot be read. If it is still the current snapshot, the member writes

@@ -55,13 +55,34 @@ pub(crate) struct VoteResponse {
     pub is_granted: bool,
 }
 
-/// A part of a snapshot. The first request has the vote of the leader.
+/// A part of a snapshot. Only the first request has the fields other than `content`.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct SnapshotRequest {
     #[prost(message, optional, tag = "1")]
     pub vote: Option<VoteMessage>,
     #[prost(bytes = "bytes", tag = "2")]
     pub content: Bytes,
+    /// The name of the sender's file. It is empty if the sender cannot continue a transfer.
+    #[prost(string, tag = "3")]
+    pub name: String,
+    /// The position in the file at which this call starts.
+    #[prost(uint64, tag = "4")]
+    pub offset: u64,
+    #[prost(uint64, tag = "5")]
+    pub size: u64,
+}
+
+/// Asks how much of a snapshot has arrived.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct OffsetRequest {
+    #[prost(string, tag = "1")]
+    pub name: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct OffsetResponse {
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]

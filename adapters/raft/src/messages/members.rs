@@ -50,6 +50,9 @@ pub(crate) struct ChangeResponse {
     /// The id of the cluster.
     #[prost(fixed64, tag = "1")]
     pub group: u64,
+    /// Whether a certificate without a role is that of a client.
+    #[prost(bool, tag = "2")]
+    pub needs_roles: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]

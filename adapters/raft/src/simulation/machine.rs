@@ -147,6 +147,7 @@ impl Machine {
             log: Arc::new(log),
             log_limit: LogLimit::new(self.settings().snapshot_interval),
             admission: Admission::default(),
+            access: Default::default(),
             state: self.snapshots.clone(),
             snapshots,
             peers,

@@ -51,7 +51,7 @@ async fn second_process_of_a_member_does_not_start() {
         cluster.stop(0).await;
         copy_directory(&cluster.path(0), &cluster.path(2));
         cluster.restart(0).await;
-        let copy = leasehold_raft::Node::builder("node-0", cluster.path(2)).listen("127.0.0.1:0");
+        let copy = leasehold_raft::Node::builder("node-0", cluster.path(2)).listen("127.0.0.1:0").anonymous();
         let Err(error) = copy.start().await else { continue };
         if error.message().contains("another process runs as this member") {
             cluster.store(1).put("key", "new").await.unwrap();

@@ -1,16 +1,23 @@
 //! Members fail while clients write.
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
 
 use futures_util::{StreamExt, stream};
 use leasehold_conformance::AdvancedClock;
 use leasehold_conformance::Effort;
 use leasehold_core::{Capability, ErrorKind, Store};
-use leasehold_fault_proxy::{Cut, TcpRelay};
+use leasehold_fault_proxy::{Cut, ReservedPort, TcpRelay};
 use leasehold_grpc::{Calls, Request};
 use leasehold_raft::{Node, ReadConsistency};
 use leasehold_remote::{Remote, Routing};
 use leasehold_testkit::raft::Cluster;
+use tokio::{
+    io::{self, AsyncReadExt},
+    net::{TcpListener, TcpStream},
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_continue_without_the_leader() {
@@ -72,6 +79,49 @@ async fn member_that_was_away_receives_a_snapshot() {
     }
     // It has the same versions, too.
     assert_eq!(keys, store.list("").all().await.unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshot_continues_after_broken_connections() {
+    let cluster = Cluster::start(1).await;
+    let (store, value) = (cluster.store(0), |number: u8| vec![number; 1 << 20]);
+    for number in 0..24 {
+        store.put(format!("large/{number}"), value(number)).await.unwrap();
+    }
+    let put = async |_| drop(store.put("small", "v").await.unwrap());
+    stream::iter(0..700).for_each(put).await;
+    leasehold_testkit::raft::wait_until("there is a snapshot", || cluster.node(0).status().snapshot > 0)
+        .await;
+
+    // Each connection to the new member ends after a sixth of the snapshot.
+    let (relay, port) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), ReservedPort::new().unwrap());
+    let builder = Node::builder("far", cluster.path(1)).anonymous().observer().peer(cluster.address(0));
+    let builder = builder.listen(port.address().to_string()).address(relay.local_addr().unwrap().to_string());
+    let sent = &AtomicU64::new(0);
+    let clients = stream::repeat(()).then(async |()| relay.accept().await.unwrap().0);
+    let forward = clients.for_each_concurrent(None, async |mut client| {
+        let Ok(mut server) = TcpStream::connect(port.address()).await else { return };
+        let ((from_client, mut to_client), (mut from_server, mut to_server)) =
+            (client.split(), server.split());
+        let mut from_client = from_client.take(4 << 20);
+        tokio::select! {
+            _ = io::copy(&mut from_client, &mut to_server) => {}
+            _ = io::copy(&mut from_server, &mut to_client) => {}
+        }
+        let bytes = (4 << 20) - from_client.limit();
+        assert!(sent.fetch_add(bytes, Ordering::Relaxed) < 48 << 20, "the transfer does not continue");
+    });
+    let receive = async {
+        let node = builder.start().await.unwrap();
+        leasehold_testkit::raft::wait_until("it has arrived", || node.status().snapshot > 0).await;
+        node
+    };
+    let node = tokio::select! { node = receive => node, () = forward => unreachable!() };
+    println!("{sent:?} bytes were sent for 24 MiB");
+    for number in 0..24 {
+        let object = node.store_with(ReadConsistency::Local).get(format!("large/{number}")).await;
+        assert!(object.unwrap().unwrap().bytes().await.unwrap() == value(number));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -187,7 +237,10 @@ async fn member_that_is_cut_off_returns_its_own_values() {
 async fn write_after_a_long_pause_starts_a_new_session() {
     let clock = AdvancedClock::default();
     let directory = tempfile::tempdir().unwrap();
-    let builder = Node::builder("a", directory.path()).listen("127.0.0.1:0").environment(clock.environment());
+    let builder = Node::builder("a", directory.path())
+        .listen("127.0.0.1:0")
+        .anonymous()
+        .environment(clock.environment());
     builder.create_group().await.unwrap();
     let node = builder.start().await.unwrap();
     let store = node.store();
@@ -204,7 +257,7 @@ async fn member_is_replaced_by_a_new_one() {
     let cluster = Cluster::start(3).await;
     let address = cluster.nodes[0].as_ref().unwrap().address().to_string();
     let directory = tempfile::tempdir().unwrap();
-    let builder = Node::builder("new", directory.path()).listen("127.0.0.1:0").peer(&address);
+    let builder = Node::builder("new", directory.path()).listen("127.0.0.1:0").anonymous().peer(&address);
     let new = builder.start().await.unwrap();
     let client = Node::builder("", "").listen(address).client().unwrap();
     client.replace("node-1", "new").await.unwrap();

@@ -102,7 +102,8 @@ async fn second_group_is_not_created_beside_the_first() {
     let cluster = Cluster::start(1).await;
     let address = cluster.nodes[0].as_ref().unwrap().address().to_string();
     let directory = tempfile::tempdir().unwrap();
-    let builder = Node::builder("b", directory.path().join("b")).listen("127.0.0.1:0").peer(address);
+    let builder =
+        Node::builder("b", directory.path().join("b")).listen("127.0.0.1:0").anonymous().peer(address);
     let error = builder.create_group().await.unwrap_err();
     assert!(error.message().contains("belongs to a cluster already"), "{error}");
     // Other users of the machine cannot read the values.

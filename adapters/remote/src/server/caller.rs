@@ -2,11 +2,17 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
+use futures_util::future::OptionFuture;
 use http::HeaderMap;
 use tokio::sync::watch;
 use tonic::Status;
 
-use super::{access::Access, connection::ConnectionState, credentials::Policy, report};
+use super::{
+    access::{Access, Clients},
+    connection::ConnectionState,
+    credentials::Policy,
+    report,
+};
 use crate::errors::to_status;
 
 /// A client whose request was accepted.
@@ -45,7 +51,12 @@ impl Caller {
     /// open.
     pub(super) async fn access_changed(&self) {
         let mut policies = self.policies.clone();
-        while policies.changed().await.is_ok() {
+        let mut cluster = policies.borrow().cluster.clone();
+        loop {
+            tokio::select! {
+                result = policies.changed() => if result.is_err() { return },
+                Some(Ok(())) = OptionFuture::from(cluster.as_mut().map(watch::Receiver::changed)) => {}
+            }
             let policy = policies.borrow_and_update().clone();
             if !access(&policy, &self.headers, &self.connection).is_ok_and(|access| access == self.access) {
                 return;
@@ -60,6 +71,9 @@ fn access(policy: &Arc<Policy>, headers: &HeaderMap, connection: &ConnectionStat
         // retry.
         return Err(Status::unavailable("the server does not trust the certificate of the client"));
     }
-    let access = policy.clients.authenticate(headers).map_err(|error| to_status(&error))?;
-    Ok(access.limited_to(connection.role()))
+    let cluster = policy.cluster.as_ref().map(|cluster| *cluster.borrow()).unwrap_or_default();
+    let clients = if headers.is_empty() && !cluster.requires_token { &Clients::All } else { &policy.clients };
+    let access = clients.authenticate(headers).map_err(|error| to_status(&error))?;
+    let has_only_certificate = policy.tls.is_some() && matches!(clients, Clients::All);
+    Ok(access.limited_to(connection.role().or(has_only_certificate.then_some(cluster.default_role))))
 }

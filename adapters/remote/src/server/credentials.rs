@@ -5,9 +5,11 @@ use std::fmt;
 
 use leasehold_core::{Error, Result};
 use leasehold_grpc::without_byte_order_marks;
+use tokio::sync::watch;
 
 use super::{
     access::{AccessToken, Clients},
+    replicated::ClusterAccess,
     tls::ServerTls,
 };
 
@@ -48,7 +50,7 @@ impl ServerCredentials {
         !self.tokens.is_empty() || self.client_ca.is_some()
     }
 
-    pub(super) fn parse(&self) -> Result<Policy> {
+    pub(super) fn parse(&self, cluster: Option<watch::Receiver<ClusterAccess>>) -> Result<Policy> {
         let clients = match self.tokens.as_slice() {
             [] => Clients::All,
             tokens => Clients::with_tokens(tokens)?,
@@ -61,7 +63,7 @@ impl ServerCredentials {
                 return Err(Error::invalid_input(message));
             }
         };
-        Ok(Policy { clients, tls })
+        Ok(Policy { clients, tls, cluster })
     }
 }
 
@@ -76,6 +78,8 @@ impl fmt::Debug for ServerCredentials {
 pub(super) struct Policy {
     pub(super) clients: Clients,
     pub(super) tls: Option<ServerTls>,
+    /// `None` if the server is no member of a cluster.
+    pub(super) cluster: Option<watch::Receiver<ClusterAccess>>,
 }
 
 impl Policy {

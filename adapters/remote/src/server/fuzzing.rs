@@ -15,7 +15,8 @@ use crate::messages::{ConnectResponse, ListResponse, MetadataMessage, WriteRespo
 ///
 /// The number of the session is the next random number of `store`.
 pub async fn answer(store: Store, request: http::Request<Body>) -> http::Response<Body> {
-    let (policy, policies) = watch::channel(Arc::new(Policy { clients: Clients::All, tls: None }));
+    let (policy, policies) =
+        watch::channel(Arc::new(Policy { clients: Clients::All, tls: None, cluster: None }));
     let (stop, shutdown) = watch::channel(false);
     let sessions = Arc::new(Sessions::new(store.environment().clone()));
     sessions.start();

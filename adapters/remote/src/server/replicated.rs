@@ -4,8 +4,25 @@ use std::{fmt, sync::Arc};
 
 use leasehold_core::{BoxFuture, Result, StorageAdapter, async_trait};
 use leasehold_grpc::{Answer, IncomingCall};
+use tokio::sync::watch;
 
+use super::role::Role;
 use crate::messages::{OutcomeResponse, WriteId};
+
+/// The rules for callers that belong to a cluster, and not to the settings of one member.
+#[derive(Clone, Copy, Debug)]
+pub struct ClusterAccess {
+    /// The role of a caller whose only credential is a certificate without a role.
+    pub default_role: Role,
+    /// `false` while another member has no access token yet.
+    pub requires_token: bool,
+}
+
+impl Default for ClusterAccess {
+    fn default() -> Self {
+        Self { default_role: Role::Member, requires_token: true }
+    }
+}
 
 /// A store that several servers replicate, and that knows the sessions of all clients.
 ///
@@ -14,6 +31,9 @@ use crate::messages::{OutcomeResponse, WriteId};
 pub trait ReplicatedStore: fmt::Debug + Send + Sync + 'static {
     /// Returns the id of the Raft cluster.
     fn group(&self) -> u64;
+
+    /// Returns the rules of the cluster for its callers, and their changes.
+    fn access(&self) -> watch::Receiver<ClusterAccess>;
 
     /// Starts a session, and returns its number.
     async fn start_session(&self) -> Result<u64>;

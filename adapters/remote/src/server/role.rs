@@ -1,5 +1,7 @@
 //! [`Role`]: the rights of a caller in a Raft cluster.
 
+use leasehold_grpc::without_byte_order_marks;
+use tokio_rustls::rustls::pki_types::{CertificateDer, pem::PemObject};
 use x509_parser::parse_x509_certificate;
 
 /// The start of each organizational unit that names a role.
@@ -7,8 +9,9 @@ const UNIT_PREFIX: &str = "leasehold-";
 
 /// The rights of a caller in a Raft cluster. Each role has the rights of the earlier ones.
 ///
-/// A caller with a certificate and an access token has the lower of their roles. A certificate or a
-/// token without a role has all rights.
+/// A caller with a certificate and an access token has the lower of their roles. A token without a
+/// role has all rights. A certificate without one leaves the decision to the token, and is that of
+/// a client if the cluster has no tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Role {
@@ -43,6 +46,12 @@ pub fn certificate_role(der: &[u8]) -> Option<Role> {
         roles.find(|role| role.organizational_unit() == unit).unwrap_or(Role::Client)
     };
     units.filter(|unit| unit.starts_with(UNIT_PREFIX)).map(role).min()
+}
+
+/// Returns the role of the first certificate in PEM text, like [`certificate_role`].
+pub fn pem_role(text: &[u8]) -> Option<Role> {
+    let certificate = CertificateDer::from_pem_slice(&without_byte_order_marks(text));
+    certificate_role(certificate.as_deref().unwrap_or_default())
 }
 
 #[cfg(test)]

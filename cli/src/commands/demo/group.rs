@@ -1,7 +1,8 @@
 //! A store that three processes replicate, for one run of the demo.
 
-use std::{fs, path::Path, process::Stdio};
+use std::{env, fs, os::unix::process::CommandExt, path::Path, process::Stdio};
 
+use leasehold::Environment;
 use serde::Deserialize;
 use tempfile::TempDir;
 use tokio::{
@@ -9,7 +10,7 @@ use tokio::{
     process::{Child, Command},
 };
 
-use crate::exit::CliError;
+use crate::{access::tokens, exit::CliError};
 
 /// A Raft cluster of three members. Dropping it kills them, and deletes their directories.
 pub(super) struct Group {
@@ -26,6 +27,13 @@ struct Started {
 impl Group {
     pub(super) async fn start() -> Result<Self, CliError> {
         let failed = |error: std::io::Error| CliError::system("cannot start a member", error);
+        if tokens::from_environment().is_none() {
+            // This process and its children read the token there, and only a new program can get
+            // it.
+            let mut again = std::process::Command::new(env::current_exe().map_err(failed)?);
+            again.args(env::args_os().skip(1)).env(tokens::VARIABLE, Environment::default().random_id());
+            return Err(failed(again.exec()));
+        }
         let directory = tempfile::Builder::new().prefix("leasehold-demo-").tempdir().map_err(failed)?;
         let (mut members, mut addresses) = (Vec::new(), Vec::<String>::new());
         for name in ["a", "b", "c"] {
@@ -55,7 +63,7 @@ impl Group {
 }
 
 fn start_member(settings: &Path) -> std::io::Result<Child> {
-    let mut command = Command::new(std::env::current_exe()?);
+    let mut command = Command::new(env::current_exe()?);
     // In a process group of its own, a member does not receive the Ctrl-C of the terminal.
     command
         .args(["node", "run", "--json", "--quiet"])

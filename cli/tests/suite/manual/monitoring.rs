@@ -35,7 +35,7 @@ fn wait_for_line(server: &Running, fields: &Value) -> Value {
 
 #[test]
 fn group_reports_failed_members_and_a_lost_majority() {
-    let site = Site::new();
+    let site = Site::with_token();
     let mut group = site.start_group_with(OPTIONS, |_| String::new());
     let (c, b, a) = (group.members.remove(2), group.members.remove(1), group.members.remove(0));
     let (admin, check) = (Admin::of(&a), || site.run("node status a.toml --check"));
@@ -103,7 +103,7 @@ fn refused_clients_are_counted_and_logged_with_a_limit() {
 
 #[test]
 fn server_is_not_ready_while_its_store_is_down() {
-    let site = Site::new();
+    let site = Site::with_token();
     site.write("a.toml", "name = 'a'\ndirectory = 'a'\nlisten = '127.0.0.1:0'");
     site.run("node init a.toml").expect(0);
     let (store, address) = site.start("node run a.toml");
@@ -121,7 +121,7 @@ fn server_is_not_ready_while_its_store_is_down() {
 
 #[test]
 fn slow_disk_is_logged() {
-    let site = Site::new();
+    let site = Site::with_token();
     site.write("a.toml", "name = 'a'\ndirectory = 'a'\nlisten = '127.0.0.1:0'");
     site.run("node init a.toml").expect(0);
     let (member, address) = site.start("node run a.toml");
@@ -147,7 +147,7 @@ fn last_error_has_the_format_of_the_log() {
 
 #[test]
 fn servers_notify_systemd_of_their_start_and_their_stop() {
-    let site = Site::new();
+    let site = Site::with_token();
     site.write("a.toml", "name = 'a'\ndirectory = 'a'\nlisten = '127.0.0.1:0'");
     site.write("tokens.toml", &token("hush", "read-write"));
     site.run("node init a.toml").expect(0);
@@ -235,7 +235,7 @@ fn metrics_of_a_running_job() -> String {
 
 #[test]
 fn metrics_and_rules_of_the_document_are_real() {
-    let site = Site::new();
+    let site = Site::with_token();
     for arguments in ["init fs:data", "cert init", "cert member a 127.0.0.1"] {
         site.run(arguments).expect(0);
     }
@@ -312,7 +312,7 @@ fn status_with_a_certificate_of_another_authority_names_it() {
 
 #[test]
 fn check_uses_the_id_and_the_sizes_of_the_group() {
-    let site = Site::new();
+    let site = Site::with_token();
     // Only the limit of `b` is low, and the keys fill it.
     let limit = |name: &str| if name == "b" { "max_state = '4KiB'".to_owned() } else { String::new() };
     let group = site.start_group(limit);
@@ -335,7 +335,7 @@ fn check_uses_the_id_and_the_sizes_of_the_group() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_that_the_leader_does_not_reach_is_not_ready() {
-    let (site, port) = (Site::new(), ReservedPort::new().unwrap());
+    let (site, port) = (Site::with_token(), ReservedPort::new().unwrap());
     site.write("a.toml", "name = 'a'\ndirectory = 'a'\nlisten = '127.0.0.1:0'");
     site.run("node init a.toml").expect(0);
     let (_a, leader) = site.start("node run a.toml");

@@ -21,7 +21,7 @@ use leasehold_conformance::{
     history::{CheckResult, Client, Recorder, check},
 };
 use leasehold_testkit::Mounted;
-use rcgen::generate_simple_self_signed;
+use rcgen::{CertificateParams, DnType, KeyPair};
 use tempfile::TempDir;
 use tokio::{runtime::Runtime, task::JoinSet};
 
@@ -293,9 +293,10 @@ impl Cluster {
 fn start_group(directory: &TempDir) -> Option<Cluster> {
     let network = Network::new()?;
     let names: [String; MEMBERS] = array::from_fn(|member| network.address(member));
-    let certificate = generate_simple_self_signed(names.clone()).unwrap();
-    fs::write(directory.path().join("group.crt"), certificate.cert.pem()).unwrap();
-    fs::write(directory.path().join("group.key"), certificate.signing_key.serialize_pem()).unwrap();
+    let (mut subject, key) = (CertificateParams::new(names.clone()).unwrap(), KeyPair::generate().unwrap());
+    subject.distinguished_name.push(DnType::OrganizationalUnitName, "leasehold-member");
+    fs::write(directory.path().join("group.crt"), subject.self_signed(&key).unwrap().pem()).unwrap();
+    fs::write(directory.path().join("group.key"), key.serialize_pem()).unwrap();
     let disks: Vec<_> = (0..MEMBERS).map(|_| Mounted::new("tmpfs", "size=32m")).collect::<Option<_>>()?;
     for (member, name) in names.iter().enumerate() {
         let settings = format!(
@@ -308,7 +309,7 @@ fn start_group(directory: &TempDir) -> Option<Cluster> {
     }
     let node = |arguments: [&str; 2]| {
         let mut command = leasehold(["node"].into_iter().chain(arguments));
-        command.current_dir(directory.path());
+        command.current_dir(directory.path()).env_remove("LEASEHOLD_ACCESS_TOKEN");
         command
     };
     run(&mut node(["init", "0.toml"])).expect(0);

@@ -1,12 +1,15 @@
 //! Tests of the roles, tokens and certificates of servers and groups.
 
+use std::process::Command;
+
 use leasehold::{ErrorKind, Store, remote::Remote};
+use rcgen::{CertificateParams, Issuer, KeyPair};
 use tokio::runtime::Runtime;
 
 use crate::support::{
     Running,
     admin::{Admin, OPTIONS},
-    site::{RELOADED, Site, expect_after, tls, token},
+    site::{RELOADED, Site, TOKEN, expect_after, start, tls, token},
     wait_for,
 };
 
@@ -101,8 +104,54 @@ fn group_limits_tokens_and_changes_that_of_the_members() {
 }
 
 #[test]
-fn member_without_roles_warns_and_survives_hup() {
+fn member_without_credentials_does_not_start() {
     let site = Site::new();
+    site.write("a.toml", "name = 'a'\ndirectory = 'a'\nlisten = '127.0.0.1:0'");
+    site.run("node init a.toml").expect_error(2, "LEASEHOLD_ACCESS_TOKEN");
+    site.run_with_token("hush", "node init a.toml").expect(0);
+    site.run("node run a.toml").expect_error(2, "LEASEHOLD_ACCESS_TOKEN");
+}
+
+#[test]
+fn certificate_without_a_role_is_a_client_of_a_new_group() {
+    let site = Site::new();
+    site.create_certificates(".");
+    let (key, authority) = (KeyPair::generate().unwrap(), KeyPair::from_pem(&site.read("ca.key")).unwrap());
+    let authority = Issuer::from_ca_cert_pem(&site.read("ca.crt"), authority).unwrap();
+    let plain =
+        CertificateParams::new(["127.0.0.1".to_owned()]).unwrap().signed_by(&key, &authority).unwrap();
+    site.write("plain.crt", &plain.pem());
+    site.write("plain.key", &key.serialize_pem());
+    let group = site.start_group(tls);
+    for address in &group.addresses {
+        site.write("plain.toml", &format!("address = {address:?}\n{}", tls("plain")));
+        site.run("node remove plain.toml c").expect_error(4, "clients cannot do this");
+        site.run(&format!("put k v --store leasehold://{address}?ca=ca.crt&cert=plain.crt&key=plain.key"))
+            .expect(0);
+    }
+
+    site.write("d.toml", &format!("name = 'd'\ndirectory = 'd'\nlisten = '127.0.0.1:0'\n{}", tls("plain")));
+    site.run("node init d.toml").expect_error(2, "has no role");
+    let administers = |mut command: Command, token: &str| {
+        command.arg("--json");
+        let (_member, address) = start(command);
+        site.write("plain.toml", &format!("address = {address:?}\n{}", tls("plain")));
+        site.run_with_token(token, "node status plain.toml").expect(0);
+    };
+    // An access token gives the role.
+    site.run_with_token("hush", "node init d.toml").expect(0);
+    let mut with_token = site.command("node run d.toml");
+    with_token.env(TOKEN, "hush");
+    administers(with_token, "hush");
+    site.run("node run d.toml").expect_error(2, "has no role");
+    // The directories of 0.1.4 lack this file, and their members can have such certificates.
+    std::fs::remove_file(site.path("d/state/access")).unwrap();
+    administers(site.command("node run d.toml"), "");
+}
+
+#[test]
+fn member_without_roles_warns_and_survives_hup() {
+    let site = Site::with_token();
     site.write("a.toml", "name = 'a'\ndirectory = 'a'\nlisten = '127.0.0.1:0'");
     site.run("node init a.toml").expect(0);
     let members = [site.start("node run a.toml").0];
@@ -112,7 +161,7 @@ fn member_without_roles_warns_and_survives_hup() {
 
 #[test]
 fn periodic_job_runs_although_its_group_restarts_often() {
-    let site = Site::new();
+    let site = Site::with_token();
     site.write("a.toml", "name = 'a'\ndirectory = 'a'\nlisten = '127.0.0.1:0'");
     site.run("node init a.toml").expect(0);
     // Each attempt has a new process of the member, in which all ages start at zero.
@@ -127,7 +176,7 @@ fn periodic_job_runs_although_its_group_restarts_often() {
 
 #[test]
 fn group_replaces_a_dead_holder_without_waiting() {
-    let site = Site::new();
+    let site = Site::with_token();
     site.write("a.toml", "name = 'a'\ndirectory = 'a'\nlisten = '127.0.0.1:0'");
     site.run("node init a.toml").expect(0);
     let (_member, address) = site.start("node run a.toml");

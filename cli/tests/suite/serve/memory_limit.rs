@@ -55,7 +55,7 @@ fn store_and_member_survive_requests_above_their_limits() {
     let (site, runtime) = (Site::new(), tokio::runtime::Runtime::new().unwrap());
     site.write("tokens.toml", &token("hush", "member"));
     site.write("a.toml", "name = 'a'\ndirectory = 'a'\nlisten = '127.0.0.1:0'\ntokens = 'tokens.toml'");
-    site.run("node init a.toml").expect(0);
+    site.run_with_token("hush", "node init a.toml").expect(0);
     site.run("init fs:data").expect(0);
     let serve = "serve store --store fs:data --listen 127.0.0.1:0 --tokens tokens.toml";
     for arguments in [serve, "node run a.toml"] {

@@ -22,6 +22,9 @@ use tokio::signal::unix::{SignalKind, signal};
 /// Much longer than any step takes, so a test that reaches it has found a fault.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The access token of all commands, unless a test sets another one or removes it.
+pub(crate) const SHARED_TOKEN: &str = "shared-token";
+
 /// A store in a temporary directory.
 pub(crate) struct TestStore(TempDir);
 
@@ -116,6 +119,7 @@ fn program(name: &str) -> Command {
         .env("LH", env!("CARGO_BIN_EXE_leasehold"))
         .env_remove("LEASEHOLD_STORE")
         .env_remove("LEASEHOLD_OWNER")
+        .env("LEASEHOLD_ACCESS_TOKEN", SHARED_TOKEN)
         .env("NO_COLOR", "1")
         .stdin(Stdio::null());
     command

@@ -19,16 +19,24 @@ pub(crate) const RELOADED: &str = "reloaded the access tokens and certificates";
 pub(crate) const TOKEN: &str = "LEASEHOLD_ACCESS_TOKEN";
 
 /// A directory with the files of an operator.
-pub(crate) struct Site(TempDir);
+pub(crate) struct Site(TempDir, bool);
 
 impl Site {
     pub(crate) fn new() -> Self {
-        Self(tempfile::tempdir().unwrap())
+        Self(tempfile::tempdir().unwrap(), false)
+    }
+
+    /// Returns a site whose commands all have one access token.
+    pub(crate) fn with_token() -> Self {
+        Self(tempfile::tempdir().unwrap(), true)
     }
 
     pub(crate) fn command(&self, arguments: &str) -> Command {
         let mut command = leasehold(arguments.split(' '));
-        command.current_dir(&self.0).env_remove(TOKEN).env_remove("NOTIFY_SOCKET");
+        command.current_dir(&self.0).env_remove("NOTIFY_SOCKET");
+        if !self.1 {
+            command.env_remove(TOKEN);
+        }
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"AWS_"))
         {
             command.env_remove(name);

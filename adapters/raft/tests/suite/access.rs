@@ -1,0 +1,77 @@
+//! Clusters require credentials, and receive them without an outage.
+
+use leasehold_core::{ErrorKind, Result, Store};
+use leasehold_raft::Node;
+use leasehold_remote::Remote;
+use leasehold_testkit::raft::Cluster;
+
+async fn increment(address: String, token: Option<&str>) -> Result<i64> {
+    let connect = Remote::connect([address]);
+    let connect = if let Some(token) = token { connect.token(token) } else { connect };
+    Store::new(connect.await?).increment("n", 1).await
+}
+
+async fn is_refused(cluster: &Cluster, index: usize, token: Option<&str>) -> bool {
+    let connect = Remote::connect([cluster.address(index)]);
+    let connect = if let Some(token) = token { connect.token(token) } else { connect };
+    connect.await.is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
+}
+
+#[tokio::test]
+async fn member_without_credentials_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let builder = Node::builder("a", directory.path().join("a")).listen("127.0.0.1:0");
+    assert_eq!(builder.create_group().await.unwrap_err().kind(), ErrorKind::InvalidInput);
+    assert!(!directory.path().join("a").exists());
+    builder.clone().token("secret").create_group().await.unwrap();
+    assert!(builder.start().await.unwrap_err().message().contains("access token"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cluster_receives_its_token_one_member_at_a_time() {
+    let (mut cluster, mut sum) = (Cluster::start(3).await, 0);
+    let watcher = Store::new(Remote::connect([cluster.address(0)]).await.unwrap());
+    for upgraded in 0..3 {
+        cluster.stop(upgraded).await;
+        cluster.builders[upgraded] = cluster.builders[upgraded].clone().token("secret");
+        cluster.restart(upgraded).await;
+        assert!(is_refused(&cluster, upgraded, Some("wrong")).await);
+        // Each member can reach the leader, and can be reached by it.
+        for index in 0..3 {
+            sum += 1;
+            assert_eq!(increment(cluster.address(index), Some("secret")).await.unwrap(), sum);
+        }
+        if upgraded == 1 {
+            // The next restart needs the member without a token for a majority.
+            cluster.stop(0).await;
+            cluster.store(2).put("k", "v").await.unwrap();
+            cluster.restart(0).await;
+            watcher.head("k").await.unwrap().unwrap();
+        }
+    }
+    for index in 0..3 {
+        while !is_refused(&cluster, index, None).await {
+            tokio::task::yield_now().await;
+        }
+    }
+    assert_eq!(watcher.head("k").await.unwrap_err().kind(), ErrorKind::PermissionDenied);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_that_loses_its_token_does_not_open_the_others() {
+    let mut cluster = Cluster::start(3).await;
+    let anonymous = cluster.builders[2].clone();
+    for index in 0..3 {
+        cluster.kill(index);
+        cluster.builders[index] = cluster.builders[index].clone().token("secret");
+    }
+    cluster.restart(0).await;
+    assert!(is_refused(&cluster, 0, None).await);
+    let record = cluster.path(0).join("state/access");
+    leasehold_testkit::raft::wait_until("the member has its record", || record.exists()).await;
+    assert_eq!(std::fs::read_to_string(record).unwrap(), r#"{"needs_roles":false}"#);
+    cluster.builders[2] = anonymous;
+    cluster.restart(2).await;
+    cluster.restart(0).await;
+    assert!(is_refused(&cluster, 0, None).await);
+}
