@@ -22,6 +22,7 @@ use leasehold_core::{
 
 use crate::{
     bulk_write::{self, BulkChange, BulkEntry},
+    descriptors::Share,
     error::{WriteError, duplicate},
     store::Fs,
 };
@@ -101,11 +102,12 @@ fn try_into_bulk((position, operation): (usize, Operation)) -> Either<BulkEntry,
 /// Splits a round into chunks that respect [`MAX_CHUNK_ENTRIES`] and [`MAX_CHUNK_BYTES`].
 fn split_into_chunks(round: Vec<BulkEntry>) -> impl Iterator<Item = Arc<Vec<BulkEntry>>> {
     let mut chunks: Vec<Vec<BulkEntry>> = Vec::new();
-    let mut bytes = 0;
+    // Each entry has an open file.
+    let (max_entries, mut bytes) = ((Share::descriptors() / 4).clamp(1, MAX_CHUNK_ENTRIES), 0);
     for entry in round {
         bytes += entry.size();
         match chunks.last_mut() {
-            Some(chunk) if chunk.len() < MAX_CHUNK_ENTRIES && bytes <= MAX_CHUNK_BYTES => chunk.push(entry),
+            Some(chunk) if chunk.len() < max_entries && bytes <= MAX_CHUNK_BYTES => chunk.push(entry),
             _ => {
                 bytes = entry.size();
                 chunks.push(vec![entry]);

@@ -209,7 +209,8 @@ impl<'a> BulkWrite<'a> {
                 indices.push(index);
             }
             hash_map::Entry::Vacant(entry) => {
-                entry.insert((pending, vec![index]));
+                // With the replaced file, an entry would need two descriptors.
+                entry.insert((PendingDirSync { obsolete: None, ..pending }, vec![index]));
             }
         }
         Ok(())

@@ -6,15 +6,19 @@ use futures_util::future::{Either, select};
 use leasehold_core::{Clock, Error, ErrorKind, Key, Result};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::{locks::Locks, records::is_record};
+use crate::{descriptors::Share, locks::Locks, records::is_record};
 
 /// The maximum number of concurrent reads, of concurrent writes, and of concurrent writes of
 /// records.
 const MAX_CALLS: usize = 64;
 /// The maximum number of concurrent writes that need the same lock.
 const MAX_CALLS_PER_STRIPE: usize = 8;
-/// The maximum number of concurrent bulk writes. Each of them has hundreds of files open.
-const MAX_BULK_WRITES: usize = 2;
+/// The descriptors of a store for one call of each kind. These use at most half of them.
+const DESCRIPTORS_PER_CALL: usize = 24;
+/// The descriptors of a store from which two bulk writes run at a time, instead of one.
+const DESCRIPTORS_FOR_TWO_BULK_WRITES: usize = 2_048;
+/// The permits of each semaphore. A call takes more of them if its store has few descriptors.
+const PERMITS: usize = MAX_CALLS * MAX_CALLS;
 
 /// The permits of an open store. A call that gets none waits for one.
 #[derive(Debug)]
@@ -24,6 +28,7 @@ pub(crate) struct IoPermits {
     record_writes: Arc<Semaphore>,
     bulk_writes: Arc<Semaphore>,
     stripes: Box<[Arc<Semaphore>]>,
+    _share: Share,
 }
 
 /// A permit for one call. Dropping it admits the next call.
@@ -37,23 +42,24 @@ pub(crate) struct IoPermit {
 impl IoPermits {
     /// Creates the permits of a store whose keys belong to one of `stripes` lock files.
     pub(crate) fn new(stripes: usize) -> Self {
-        let semaphore = |permits| Arc::new(Semaphore::new(permits));
+        let semaphore = || Arc::new(Semaphore::new(PERMITS));
         Self {
-            reads: semaphore(MAX_CALLS),
-            writes: semaphore(MAX_CALLS),
-            record_writes: semaphore(MAX_CALLS),
-            bulk_writes: semaphore(MAX_BULK_WRITES),
-            stripes: (0..stripes).map(|_| semaphore(MAX_CALLS_PER_STRIPE)).collect(),
+            reads: semaphore(),
+            writes: semaphore(),
+            record_writes: semaphore(),
+            bulk_writes: semaphore(),
+            stripes: (0..stripes).map(|_| semaphore()).collect(),
+            _share: Share::new(),
         }
     }
 
     pub(crate) async fn read(&self) -> Result<IoPermit> {
-        Ok(IoPermit { _call: acquire(&self.reads).await?, _stricter: None })
+        Ok(IoPermit { _call: acquire(&self.reads, max_calls()).await?, _stricter: None })
     }
 
     /// Waits for the permit of a write of `key` that takes no lock.
     pub(crate) async fn write(&self, key: &Key) -> Result<IoPermit> {
-        Ok(IoPermit { _call: acquire(self.writes(key)).await?, _stricter: None })
+        Ok(IoPermit { _call: acquire(self.writes(key), max_calls()).await?, _stricter: None })
     }
 
     /// Returns the permits for writes of `key`. No number of other writes can delay a record.
@@ -62,8 +68,9 @@ impl IoPermits {
     }
 
     pub(crate) async fn bulk_write(&self) -> Result<IoPermit> {
-        let bulk_write = acquire(&self.bulk_writes).await?;
-        Ok(IoPermit { _call: acquire(&self.writes).await?, _stricter: Some(bulk_write) })
+        let at_a_time = if Share::descriptors() < DESCRIPTORS_FOR_TWO_BULK_WRITES { 1 } else { 2 };
+        let bulk_write = acquire(&self.bulk_writes, at_a_time).await?;
+        Ok(IoPermit { _call: acquire(&self.writes, max_calls()).await?, _stricter: Some(bulk_write) })
     }
 
     /// Waits for the permit of a write that locks `key`, at most as long as for the lock itself.
@@ -72,19 +79,25 @@ impl IoPermits {
     /// each stripe they would take all permits.
     pub(crate) async fn locked_write(&self, locks: &Locks, key: &Key, clock: &dyn Clock) -> Result<IoPermit> {
         let number = locks.stripe_of(key);
-        let semaphore = &self.stripes[number];
-        let stripe = match semaphore.clone().try_acquire_owned() {
+        let (semaphore, at_a_time) = (&self.stripes[number], MAX_CALLS_PER_STRIPE.min(max_calls() / 2));
+        let stripe = match semaphore.clone().try_acquire_many_owned((PERMITS / at_a_time) as u32) {
             Ok(permit) => permit,
-            Err(_) => match select(pin!(acquire(semaphore)), clock.sleep(locks.timeout())).await {
+            Err(_) => match select(pin!(acquire(semaphore, at_a_time)), clock.sleep(locks.timeout())).await {
                 Either::Left((permit, _)) => permit?,
                 Either::Right(_) => return Err(locks.timeout_error(number)),
             },
         };
-        Ok(IoPermit { _call: acquire(self.writes(key)).await?, _stricter: Some(stripe) })
+        Ok(IoPermit { _call: acquire(self.writes(key), max_calls()).await?, _stricter: Some(stripe) })
     }
 }
 
-async fn acquire(semaphore: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit> {
-    let permit = semaphore.clone().acquire_owned().await;
+/// Returns the number of concurrent calls of each kind for which a store has descriptors.
+fn max_calls() -> usize {
+    (Share::descriptors() / DESCRIPTORS_PER_CALL).clamp(2, MAX_CALLS)
+}
+
+/// Waits until fewer than `at_a_time` calls have permits of `semaphore`.
+async fn acquire(semaphore: &Arc<Semaphore>, at_a_time: usize) -> Result<OwnedSemaphorePermit> {
+    let permit = semaphore.clone().acquire_many_owned((PERMITS / at_a_time) as u32).await;
     permit.map_err(|_| Error::new(ErrorKind::Unavailable, "the store is closed"))
 }

@@ -143,6 +143,7 @@ mod watch;
 mod bulk_sync;
 mod bulk_write;
 mod chunk_reader;
+mod descriptors;
 mod dir_names;
 mod dir_sync;
 mod lock_file;

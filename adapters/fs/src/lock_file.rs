@@ -13,17 +13,18 @@ use rustix::{
 };
 
 use crate::{
+    descriptors::Kept,
     error::from_errno,
     root::read_at,
     version::{FileVersion, mtime_only},
 };
 
-/// A lock file, which is opened when it is needed.
+/// A lock file, which is opened when it is needed, and stays open if descriptors are spare.
 ///
 /// Programs that remove old temporary files also remove lock files. Then every writer must lock the
 /// same new file.
 #[derive(Debug, Default)]
-pub(crate) struct LockFile(Mutex<Option<Arc<OwnedFd>>>);
+pub(crate) struct LockFile(Mutex<Option<(Arc<OwnedFd>, Kept)>>);
 
 /// A lock file that this process has locked. Dropping it unlocks the file.
 #[derive(Debug)]
@@ -32,11 +33,13 @@ pub(crate) struct LockedFile(Arc<OwnedFd>);
 impl LockFile {
     /// Returns the open file. Calls `open` if it is not open yet.
     pub(crate) fn open(&self, open: impl FnOnce() -> Result<OwnedFd>) -> Result<Arc<OwnedFd>> {
-        let mut file = self.0.lock();
-        if let Some(file) = &*file {
+        let mut kept = self.0.lock();
+        if let Some((file, _)) = &*kept {
             return Ok(file.clone());
         }
-        Ok(file.insert(Arc::new(open()?)).clone())
+        let file = Arc::new(open()?);
+        *kept = Kept::try_new().map(|right| (file.clone(), right));
+        Ok(file)
     }
 
     /// Returns the highest modification time of all values that were deleted in the stripe.
@@ -46,7 +49,7 @@ impl LockFile {
     pub(crate) fn max_deleted_mtime(&self, file: &Arc<OwnedFd>) -> Result<Option<u64>> {
         let stat = fs::fstat(file).map_err(from_errno)?;
         if stat.st_nlink == 0 {
-            self.0.lock().take_if(|open| Arc::ptr_eq(open, file));
+            self.0.lock().take_if(|(open, _)| Arc::ptr_eq(open, file));
             return Ok(None);
         }
         let mtime = FileVersion::from_stat(&stat).mtime;
