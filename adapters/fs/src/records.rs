@@ -13,7 +13,7 @@ use leasehold_core::{
     ErrorKind, Key, Result,
     safety::{InternalFolder, is_mark_content},
 };
-use leasehold_formats::{locks, namespace_of, snapshots::CATALOG};
+use leasehold_formats::{locks, log, namespace_of, snapshots::CATALOG};
 use rustix::fs::{self, AtFlags, FallocateFlags};
 
 use crate::{
@@ -30,9 +30,8 @@ use crate::{
 const RESERVED_FILES: u32 = 16;
 /// The size of a reserved file. A record needs less, but another program may take a part.
 const RESERVED_BYTES: u64 = 16 << 10;
-/// The size of the largest catalog of snapshots that fits. A larger one would release all files in
-/// vain.
-const MAX_CATALOG_BYTES: u64 = (RESERVED_FILES as u64 - 2) * RESERVED_BYTES;
+/// The size of the largest value that fits. A larger one would release all files in vain.
+const MAX_VALUE_BYTES: u64 = (RESERVED_FILES as u64 - 2) * RESERVED_BYTES;
 
 /// Returns whether `key` is below `_locks/` or `_cluster/`, perhaps in a namespace.
 pub(crate) fn is_record(key: &Key) -> bool {
@@ -48,13 +47,10 @@ pub(crate) fn may_use_reserve(key: &Key, value: &[u8]) -> bool {
         || value.len() as u64 <= RESERVED_BYTES && InternalFolder::Leasehold.contains(key)
 }
 
-/// Returns whether a write is that of a prune, which shortens a catalog before it frees space.
-///
-/// A new snapshot must not start on a full disk, because it would stay unfinished.
-fn shortens(root: &Root, path: &str, catalog: &[u8]) -> bool {
-    let size = catalog.len() as u64;
-    size <= MAX_CATALOG_BYTES
-        && read::head(root, path).is_ok_and(|old| old.is_some_and(|old| size <= old.size))
+/// Returns whether a write shortens a value, as a prune and a trim do before they free space.
+fn shortens(root: &Root, path: &str, value: &[u8]) -> bool {
+    let size = value.len() as u64;
+    size <= MAX_VALUE_BYTES && read::head(root, path).is_ok_and(|old| old.is_some_and(|old| size <= old.size))
 }
 
 /// Returns whether `key` is the session of a process that uses locks.
@@ -90,11 +86,18 @@ impl Reserve {
         write: impl Fn() -> Result<T, WriteError>,
     ) -> Result<T, WriteError> {
         let mut result = write();
+        if is_full(&result) {
+            self.is_complete.store(false, Ordering::Relaxed);
+        }
         let is_catalog = namespace_of(key, CATALOG).is_some();
         if !may_use_reserve(key, value) && !is_catalog {
             return result;
         }
-        if is_catalog && is_full(&result) && !shortens(root, encoding.key_path(key).as_str(), value) {
+        // A new snapshot would stay unfinished, and new messages would take the whole reserve.
+        if is_full(&result)
+            && (is_catalog || log::has_messages(key))
+            && !shortens(root, encoding.key_path(key).as_str(), value)
+        {
             return result;
         }
         for _ in 0..RESERVED_FILES {

@@ -49,7 +49,7 @@ pub(crate) async fn compact(partition: &Partition, goal: Goal) -> Result<()> {
         if !is_due {
             return Ok(());
         }
-        let Some((segment, floor)) = collect(&mut tail).await? else { continue };
+        let Some((segment, floor)) = collect(&mut tail, goal).await? else { continue };
         if floor == old {
             return match goal {
                 // The slot that was found is after a gap in the pipeline of a writer.
@@ -76,13 +76,16 @@ pub(crate) async fn compact(partition: &Partition, goal: Goal) -> Result<()> {
 
 /// Reads the slots of the next segment. Returns them with the cursor after them, or `None` if
 /// another compaction has raised the floor.
-async fn collect(tail: &mut Tail) -> Result<Option<(SegmentBuilder, Cursor)>> {
+async fn collect(tail: &mut Tail, goal: Goal) -> Result<Option<(SegmentBuilder, Cursor)>> {
     let (mut segment, mut floor) = (tail.partition.new_segment(), tail.cursor);
-    let limit = floor.slot + MAX_SLOTS as u64;
+    let (start, limit) = (floor, floor.slot + MAX_SLOTS as u64);
     loop {
         let Step::Slots { valid, is_end } = tail.advance().await? else { return Ok(None) };
         for slot in valid {
-            if slot.has_messages() && !segment.fits(&slot) {
+            // A segment for the messages that stay would need space before any is freed.
+            let stays =
+                matches!(goal, Goal::Remove(offset) if slot.after().offset > offset && floor != start);
+            if slot.has_messages() && (stays || !segment.fits(&slot)) {
                 return Ok(Some((segment, floor)));
             }
             floor = slot.after();

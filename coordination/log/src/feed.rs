@@ -3,11 +3,14 @@
 use std::{collections::VecDeque, time::Duration};
 
 use futures_util::{StreamExt, stream};
-use leasehold_core::{BoxStream, ChangeStream, Error, ErrorKind, Prefix, Result, WatchScope};
+use leasehold_core::{BoxStream, ChangeStream, Error, ErrorKind, Prefix, Result, Routine, WatchScope};
 use leasehold_formats::log::SLOTS;
 use tokio::task::JoinSet;
 
-use crate::{StoredMessage, body::decode_messages, partition::Partition, scan::Scan, slot::Slot};
+use crate::{
+    StoredMessage, body::decode_messages, partition::Partition, read_ahead::Reservation, scan::Scan,
+    slot::Slot,
+};
 
 /// The first time between the polls of an idle reader. It doubles up to [`POLL_INTERVAL`].
 const FIRST_POLL: Duration = Duration::from_millis(50);
@@ -39,7 +42,7 @@ pub(crate) fn follow(partition: Partition, offset: u64, max_poll_interval: Durat
 async fn step(feed: Option<Feed>) -> Option<(Result<Vec<StoredMessage>>, Option<Feed>)> {
     let mut task = JoinSet::new();
     if let Some(mut feed) = feed {
-        task.spawn(async { (feed.next().await, feed) });
+        task.spawn(Routine::mark(Routine::current(), async { (feed.next().await, feed) }));
     }
     let Some(Ok((item, feed))) = task.join_next().await else {
         let message = "a task of the reader has panicked, or has ended with its runtime; read again";
@@ -56,6 +59,8 @@ struct Feed {
     scan: Option<Scan>,
     /// The slots that are read, and not yet decoded.
     slots: VecDeque<Slot>,
+    /// The memory of these slots, and of the messages that the caller has from them.
+    reservation: Option<Reservation>,
     /// Whether the end of the partition followed these slots.
     is_end: bool,
     changes: Option<ChangeStream>,
@@ -72,6 +77,7 @@ impl Feed {
             follows,
             scan: None,
             slots: VecDeque::new(),
+            reservation: None,
             is_end: false,
             changes: None,
             max_poll_interval: POLL_INTERVAL,
@@ -88,6 +94,9 @@ impl Feed {
             };
             scan.skips_removed = self.offset.is_none();
             let start = scan.offset.max(scan.tail.root.first);
+            self.reservation = None;
+            let reservation = (self.follows && !self.is_end).then(|| self.partition.read_ahead.reserve());
+            reservation.iter().for_each(|reserved| scan.limit(reserved.bytes()));
             let (slots, is_end) = match self.is_end {
                 false => scan.next().await?,
                 true if !self.follows || scan.tail.cursor.closed => return Ok(None),
@@ -97,6 +106,8 @@ impl Feed {
                     wait(scan, &mut self.changes, idle_since, self.max_poll_interval).await?
                 }
             };
+            let bytes = slots.iter().map(|slot| slot.bytes.len()).sum();
+            self.reservation = reservation.map(|reserved| reserved.shrink_to(bytes));
             // A follower reads all partitions at the same time, so it would need too much memory.
             scan.chunks = if self.follows { 1 } else { CHUNKS_AHEAD };
             self.offset = self.offset.or((is_end || !slots.is_empty()).then_some(start));
@@ -148,13 +159,14 @@ async fn wait(
             },
             None => clock.sleep(interval.min(idle + FIRST_POLL)).await,
         }
-        let value = scan.tail.partition.read_slot(scan.tail.cursor.slot).await?;
+        let routine = (idle >= POLL_INTERVAL && !is_notified).then_some(Routine::Poll).or(Routine::current());
+        let value = Routine::mark(routine, scan.tail.partition.read_slot(scan.tail.cursor.slot)).await?;
         if value.is_some() || is_notified || clock.monotonic().saturating_sub(start) >= ROOT_INTERVAL {
-            let mut values = vec![value];
+            let (routine, mut values) = (routine.filter(|_| value.is_none()), vec![value]);
             if values[0].is_some() {
                 values.push(scan.tail.partition.read_slot(scan.tail.cursor.slot + 1).await?);
             }
-            let step = scan.tail.confirm(values).await?;
+            let step = Routine::mark(routine, scan.tail.confirm(values)).await?;
             return Ok(scan.accept(step));
         }
     }

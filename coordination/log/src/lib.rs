@@ -54,6 +54,7 @@ mod log;
 mod message;
 mod partition;
 mod progress;
+mod read_ahead;
 mod reader;
 mod record;
 mod retention;

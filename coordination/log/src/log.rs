@@ -32,6 +32,7 @@ use crate::{
     Opener, Position,
     blocks::Blocks,
     partition::Partition,
+    read_ahead::ReadAhead,
     record,
     retry::retry,
     settings::{Generation, Settings, State, check_name},
@@ -58,6 +59,7 @@ pub struct Log {
     blocks: Option<Blocks>,
     /// Set when the store has passed the test of its conditional writes.
     checked: Arc<OnceCell<()>>,
+    read_ahead: ReadAhead,
 }
 
 impl Log {
@@ -132,6 +134,7 @@ impl Log {
             is_exclusive,
             blocks,
             checked: Arc::default(),
+            read_ahead: ReadAhead::new(),
         }
     }
 
@@ -193,7 +196,9 @@ impl Log {
     }
 
     pub(crate) fn partition(&self, generation: u32, number: u32) -> Partition {
-        Partition::new(&self.store, &self.folder, generation, number).with_blocks(self.blocks.clone())
+        Partition::new(&self.store, &self.folder, generation, number)
+            .with_blocks(self.blocks.clone())
+            .with_read_ahead(self.read_ahead.clone())
     }
 
     pub(crate) fn partitions(&self, generation: Generation) -> impl Iterator<Item = Partition> + use<> {

@@ -15,6 +15,7 @@ use crate::{
     blocks::Blocks,
     body::MAX_BODY_BYTES,
     damage::damaged,
+    read_ahead::ReadAhead,
     record::{self, Record, at_key},
     retry::{self, retry},
     root::Root,
@@ -34,17 +35,28 @@ pub(crate) struct Partition {
     start: Position,
     /// `None` if the segments are in `store`.
     pub(crate) blocks: Option<Blocks>,
+    pub(crate) read_ahead: ReadAhead,
 }
 
 impl Partition {
     /// Creates the handle of a partition of the log whose keys start with `log`.
     pub(crate) fn new(store: &Store, log: &str, generation: u32, number: u32) -> Self {
         let folder = format!("{log}{generation}/{number}/").into();
-        Self { store: store.clone(), folder, start: Position::new(generation, number, 0), blocks: None }
+        Self {
+            store: store.clone(),
+            folder,
+            start: Position::new(generation, number, 0),
+            blocks: None,
+            read_ahead: ReadAhead::new(),
+        }
     }
 
     pub(crate) fn with_blocks(self, blocks: Option<Blocks>) -> Self {
         Self { blocks, ..self }
+    }
+
+    pub(crate) fn with_read_ahead(self, read_ahead: ReadAhead) -> Self {
+        Self { read_ahead, ..self }
     }
 
     pub(crate) fn position(&self, offset: u64) -> Position {

@@ -62,7 +62,7 @@ impl Log {
 /// Two lists and two gets to start in a partition. One list and one get for each segment, and one
 /// get for each 8 MiB in it. One get for each slot that is not compacted, and one for up to 16 of
 /// them. An idle follower sends one get a second for each partition. A reader keeps up to 32 MiB of
-/// a segment in memory, and a follower 8 MiB for each partition.
+/// a segment in memory, and a follower also 128 KiB or one slot for each partition.
 #[must_use = "a reader sends no request until next is called"]
 pub struct Reader {
     log: Log,

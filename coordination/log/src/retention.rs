@@ -15,6 +15,7 @@ use crate::{
     partition::{MAX_CONCURRENT_REQUESTS, Partition},
     retry::retry,
     segment::SegmentId,
+    tail::{Step, Tail},
 };
 
 /// The limits above which the oldest messages of a partition are removed. The default has none.
@@ -106,6 +107,25 @@ impl Retention {
         }
         check_deletion(partition).await?;
         remove_below(partition, first).await.map(|()| first - root.first)
+    }
+
+    /// Returns the offset below which the store reports that the slots exceed the age, or 0.
+    pub(crate) async fn first_in_slots(&self, partition: &Partition) -> Result<u64> {
+        let Some(max_age) = self.max_age() else { return Ok(0) };
+        let (store, mut tail, mut first) = (&partition.store, Tail::at_floor(partition).await?, 0);
+        while let Step::Slots { valid, is_end } = tail.advance().await? {
+            for slot in valid {
+                let key = partition.slot_key(slot.number);
+                if retry(store, || store.head(&key)).await?.and_then(|it| it.age) <= Some(max_age) {
+                    return Ok(first);
+                }
+                first = slot.after().offset;
+            }
+            if is_end {
+                break;
+            }
+        }
+        Ok(first)
     }
 
     /// Returns the offset from which the segments have the size to keep, or 0.

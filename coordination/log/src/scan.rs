@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The number of bytes of a segment that one request reads, unless a slot is larger.
-const CHUNK_BYTES: u64 = 8 << 20;
+pub(crate) const CHUNK_BYTES: u64 = 8 << 20;
 
 /// A read of one partition.
 #[derive(Debug)]
@@ -26,6 +26,7 @@ pub(crate) struct Scan {
     pub(crate) skips_removed: bool,
     /// The number of chunks of a segment that are read at the same time.
     pub(crate) chunks: usize,
+    chunk_bytes: u64,
     /// The name and the index of the segment that was found last.
     segment: Option<(SegmentId, Vec<IndexEntry>)>,
 }
@@ -48,7 +49,13 @@ impl Scan {
         if offset < tail.cursor.offset {
             tail.rewind();
         }
-        Self { tail, offset, skips_removed: false, chunks: 1, segment: None }
+        Self { tail, offset, skips_removed: false, chunks: 1, chunk_bytes: CHUNK_BYTES, segment: None }
+    }
+
+    /// Limits the next read to about `bytes`, or to one slot if that is larger.
+    pub(crate) fn limit(&mut self, bytes: u64) {
+        self.chunk_bytes = bytes;
+        self.tail.limit(bytes);
     }
 
     /// Returns the next slots, and whether the end follows them. The first slot can start before
@@ -86,9 +93,11 @@ impl Scan {
         }
         if let Some((id, index)) = &self.segment {
             let entries = &index[index.iter().rposition(|entry| entry.offset <= offset).unwrap_or(0)..];
-            let reads = chunks(entries).take(self.chunks).map(|it| read_chunk(partition, id, it, offset));
+            let reads = chunks(entries, self.chunk_bytes)
+                .take(self.chunks)
+                .map(|it| read_chunk(partition, id, it, offset));
             // The index of the next segment is read together with the end of this one.
-            let reads_end = self.chunks > 1 && chunks(entries).count() <= self.chunks;
+            let reads_end = self.chunks > 1 && chunks(entries, self.chunk_bytes).count() <= self.chunks;
             let has_next = reads_end && id.offsets.end < self.tail.cursor.offset;
             let next = OptionFuture::from(has_next.then(|| partition.find_segment(id.offsets.end)));
             let (results, next) = join(join_all(reads), next).await;
@@ -114,10 +123,10 @@ impl Scan {
 }
 
 /// Divides consecutive slots into those of one request each.
-fn chunks(mut entries: &[IndexEntry]) -> impl Iterator<Item = &[IndexEntry]> {
+fn chunks(mut entries: &[IndexEntry], max_bytes: u64) -> impl Iterator<Item = &[IndexEntry]> {
     iter::from_fn(move || {
         let start = entries.first()?.bytes.start;
-        let count = entries.partition_point(|entry| entry.bytes.end - start <= CHUNK_BYTES).max(1);
+        let count = entries.partition_point(|entry| entry.bytes.end - start <= max_bytes).max(1);
         entries.split_off(..count)
     })
 }

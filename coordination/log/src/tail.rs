@@ -33,6 +33,8 @@ pub(crate) struct Tail {
     version: Version,
     /// The number of slots that the next step reads.
     window: usize,
+    /// The size of the last valid slot, or 1.
+    slot_bytes: u64,
     /// All slots below this number were written. If one is missing above the floor, it is lost.
     written: u64,
 }
@@ -50,7 +52,15 @@ impl Tail {
     /// Starts at the floor.
     pub(crate) async fn at_floor(partition: &Partition) -> Result<Self> {
         let (root, version) = partition.read_root().await?;
-        Ok(Self { partition: partition.clone(), cursor: root.floor, root, version, window: 2, written: 0 })
+        Ok(Self {
+            partition: partition.clone(),
+            cursor: root.floor,
+            root,
+            version,
+            window: 2,
+            slot_bytes: 1,
+            written: 0,
+        })
     }
 
     /// Starts at the cursor in the last slot, which is at most a few slots before the end.
@@ -96,6 +106,11 @@ impl Tail {
         self.cursor = self.root.floor;
     }
 
+    /// Lets the next step read only as many slots as fit into `bytes`, and at least one.
+    pub(crate) fn limit(&mut self, bytes: u64) {
+        self.window = (self.window as u64).min(bytes / self.slot_bytes).max(1) as usize;
+    }
+
     /// Moves the cursor to the end.
     pub(crate) async fn catch_up(&mut self) -> Result<()> {
         while !matches!(self.advance().await?, Step::Slots { is_end: true, .. }) {}
@@ -119,7 +134,7 @@ impl Tail {
         for value in values {
             match self.decode(value) {
                 Ok(Some(slot)) if slot.follows(self.cursor) => {
-                    self.cursor = slot.after();
+                    (self.cursor, self.slot_bytes) = (slot.after(), slot.bytes.len() as u64);
                     valid.push(slot);
                 }
                 Ok(Some(_void)) => self.cursor.slot += 1,

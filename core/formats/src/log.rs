@@ -45,6 +45,12 @@ pub fn slot_number(name: &str) -> Option<u64> {
     name.parse().ok().filter(|number| *number <= MAX_NUMBER)
 }
 
+/// Returns `true` if `key` can have messages: it is a slot, a segment or a block.
+pub fn has_messages(key: &str) -> bool {
+    use crate::KnownKey::{self, Segment, Slot};
+    matches!(KnownKey::of(key), Some((_, Slot(_) | Segment(_)))) || log_of_block(key).is_some()
+}
+
 /// Returns the id of the log whose block has `key`, or `None` for any other key.
 pub fn log_of_block(key: &str) -> Option<&str> {
     // The generation, the partition and the name of the segment follow the id.

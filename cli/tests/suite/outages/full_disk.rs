@@ -8,7 +8,7 @@ use std::{
 
 use leasehold_testkit::Mounted;
 
-use crate::support::{Running, leasehold, run, wait_for};
+use crate::support::{Running, leasehold, run, wait_for, workspace::Workspace};
 
 #[test]
 fn lock_is_renewed_and_acquired_on_full_disk() {
@@ -44,7 +44,7 @@ fn lock_is_renewed_and_acquired_on_full_disk() {
 #[test]
 fn tier_run_frees_a_full_hot_disk() {
     let Some(disk) = Mounted::new("tmpfs", "size=4m") else { return };
-    let workspace = crate::support::workspace::Workspace::new(&format!(
+    let workspace = Workspace::new(&format!(
         "echo \"store = {{ hot = '{0}', cold = 'cold', min-idle = '0s' }}\" > stack.toml
         $LH init; for key in a b c d; do head -c 500000 /dev/zero | $LH put $key -; done
         cat /dev/zero > {0}/.leasehold/filler || true",
@@ -53,4 +53,42 @@ fn tier_run_frees_a_full_hot_disk() {
     workspace.run("$LH put small value").expect_error(4, "no space");
     assert_eq!(workspace.run("$LH tier run --json").expect(0).json()["moved"], 4);
     workspace.run("$LH put small value").expect(0);
+}
+
+/// Returns a workspace whose log `jobs` has filled the disk. `settings` are those of the log.
+fn full_of_messages(disk: &Mounted, layers: &str, settings: &str) -> Workspace {
+    let workspace = Workspace::new(&format!(
+        r#"printf "store = 'fs:{}'\n{layers}" > stack.toml; $LH init; $LH log create jobs {settings}"#,
+        disk.path().display()
+    ));
+    // Small messages take the rest, as far as they may.
+    workspace.run("while head -c 30000 /dev/urandom | base64 | $LH log append jobs; do :; done").expect(0);
+    workspace.run("while echo small | $LH log append jobs; do :; done").expect(0);
+    workspace
+}
+
+#[test]
+fn log_leaves_the_reserve_to_locks_and_can_be_emptied() {
+    for layers in ["", "layer = [{ verify = {} }]"] {
+        for free in ["log delete jobs --force", "log trim jobs --before 0/1/900 --force"] {
+            let Some(disk) = Mounted::new("tmpfs", "size=2m") else { return };
+            let workspace = full_of_messages(&disk, layers, "--partitions 4");
+            assert_eq!(fs::read_dir(disk.path().join(".leasehold/reserve")).unwrap().count(), 16);
+            workspace.run("$LH put key value").expect_error(4, "no space");
+            workspace.run(&format!("$LH lock other -- $LH {free}; $LH put key value")).expect(0);
+        }
+    }
+}
+
+#[test]
+fn maintain_applies_the_retention_on_a_full_disk() {
+    for (retention, prepare) in
+        [("--remove-consumed", "$LH log move-group jobs done --to end"), ("--max-age 1s", "true")]
+    {
+        let Some(disk) = Mounted::new("tmpfs", "size=2m") else { return };
+        let workspace = full_of_messages(&disk, "", "");
+        workspace.run(&format!("$LH log retention jobs {retention} --force; {prepare}")).expect(0);
+        wait_for("the messages are removed", || (workspace.run("$LH maintain").code == 0).then_some(()));
+        workspace.run("head -c 1000000 /dev/zero | $LH put key -").expect(0);
+    }
 }

@@ -52,8 +52,9 @@ impl Log {
             // Another process has deleted the log, and created a new one.
             return Ok(());
         }
-        for partition in log.all_partitions(&settings).iter().rev() {
-            match remove_slots(partition).await {
+        let partitions = log.all_partitions(&settings);
+        for partition in partitions.iter().rev() {
+            match remove_slots(partition, &partitions).await {
                 Err(error) if error.kind() == ErrorKind::Corrupt => empty_slots(partition).await?,
                 result => result?,
             }
@@ -81,8 +82,18 @@ impl Log {
 }
 
 /// Closes a partition, and deletes all slots except fences and void slots.
-async fn remove_slots(partition: &Partition) -> Result<()> {
-    fence::close(partition).await?;
+async fn remove_slots(partition: &Partition, all: &[Partition]) -> Result<()> {
+    match fence::close(partition).await {
+        // The fence needs the space of the messages.
+        Err(error) if error.kind() == ErrorKind::StorageFull => {
+            for other in all {
+                // A damaged partition is emptied in its turn.
+                _ = async { retention::trim(other, Tail::at_end(other).await?.cursor.offset).await }.await;
+            }
+            fence::close(partition).await?;
+        }
+        result => result?,
+    }
     let end = Tail::at_end(partition).await?.cursor;
     retention::trim(partition, end.offset).await?;
     compact(partition, Goal::Reach(end)).await?;

@@ -1,14 +1,14 @@
 //! Compaction, retention, trimming and repair on request.
 
-use futures_util::{StreamExt, stream};
-use leasehold_core::{Error, Result};
+use futures_util::{StreamExt, future::OptionFuture, stream};
+use leasehold_core::{Error, ErrorKind, Result};
 
 use super::{Log, closed::shrink};
 use crate::{
     Position, Retention,
     compaction::{Goal, compact, delete_recreated},
     partition::{MAX_CONCURRENT_REQUESTS, Partition},
-    progress::consumed_offset,
+    progress::{consumed_offset, owed_offset, read_groups},
     retention,
     scan::after_the_end,
     settings::Settings,
@@ -56,9 +56,25 @@ impl Log {
 
     async fn compact_all(&self, repairs: bool, mut outcomes: Outcomes) -> Result<u64> {
         let settings = self.settings().await?.without_empty();
+        // This only shows where nothing is consumed. A group can join during a long compaction.
+        let groups =
+            OptionFuture::from(settings.retention.removes_consumed().then(|| read_groups(self, &settings)));
+        let groups = &groups.await.and_then(Result::ok);
         let visit = |partition: Partition| async move {
-            compact(&partition, Goal::Reach(Tail::at_end(&partition).await?.cursor)).await?;
-            let (_, removed) = self.apply_retention(&partition).await?;
+            let Tail { cursor, root, .. } = Tail::at_end(&partition).await?;
+            let has_consumed = groups.as_ref().is_none_or(|groups| {
+                let offsets = groups.values().map(|offsets| owed_offset(offsets, partition.position(0)));
+                offsets.min().flatten().is_some_and(|offset| offset > root.first)
+            });
+            let mut removed = 0;
+            match compact(&partition, Goal::Reach(cursor)).await {
+                Err(error) if error.kind() == ErrorKind::StorageFull => {
+                    removed = Box::pin(self.free_space(&partition, has_consumed, cursor.offset)).await?;
+                    compact(&partition, Goal::Reach(cursor)).await?;
+                }
+                result => result?,
+            }
+            removed += self.apply_retention(&partition, has_consumed).await?.1;
             if repairs { repair(partition).await.map(|_| removed) } else { Ok(removed) }
         };
         outcomes.add_all(self.all_partitions(&settings), visit).await;
@@ -117,14 +133,39 @@ impl Log {
 
     /// Applies the retention that is stored at this moment. A compaction can take a long time.
     ///
-    /// Returns that retention, and the number of removed messages.
-    pub(crate) async fn apply_retention(&self, partition: &Partition) -> Result<(Retention, u64)> {
+    /// Returns that retention, and the number of removed messages. Reads the offsets of the groups
+    /// only if the partition `may_have_consumed` messages.
+    pub(crate) async fn apply_retention(
+        &self,
+        partition: &Partition,
+        may_have_consumed: bool,
+    ) -> Result<(Retention, u64)> {
+        let (retention, consumed) = self.read_retention(partition, may_have_consumed).await?;
+        retention.apply(partition, consumed).await.map(|removed| (retention, removed))
+    }
+
+    /// Applies the retention also to the slots below `end`, for whose segment the store has no
+    /// space.
+    async fn free_space(&self, partition: &Partition, may_have_consumed: bool, end: u64) -> Result<u64> {
+        let (retention, consumed) = self.read_retention(partition, may_have_consumed).await?;
+        let first = partition.read_root().await?.0.first;
+        retention.apply(partition, consumed).await?;
+        retention::trim(partition, consumed.min(end).max(retention.first_in_slots(partition).await?)).await?;
+        Ok(partition.read_root().await?.0.first - first)
+    }
+
+    /// Returns the retention, and the offset below which it removes consumed messages.
+    async fn read_retention(
+        &self,
+        partition: &Partition,
+        may_have_consumed: bool,
+    ) -> Result<(Retention, u64)> {
         let settings = self.settings().await?.without_empty();
-        let consumed = match settings.retention.removes_consumed() {
+        let consumed = match may_have_consumed && settings.retention.removes_consumed() {
             true => consumed_offset(self, &settings, partition.position(0)).await?,
             false => 0,
         };
-        settings.retention.apply(partition, consumed).await.map(|removed| (settings.retention, removed))
+        Ok((settings.retention, consumed))
     }
 }
 

@@ -137,3 +137,27 @@ async fn reader_accepts_the_positions_of_a_shorter_status() {
         log.store().get_json::<serde_json::Value>(format!("{FOLDER}settings")).await.unwrap().unwrap();
     assert_eq!((&settings["format"], &settings["empty_generations"]), (&1.into(), &2.into()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn idle_maintain_behind_a_group_has_a_linear_cost() {
+    let lists = async |generations: u32| {
+        let network = Network::new(0, u64::MAX);
+        let log = log_with(&network.store(), 1).await;
+        log.set_retention(Retention::default().with_remove_consumed()).await.unwrap();
+        log.move_group("behind", Start::First).await.unwrap();
+        for generation in 1..generations {
+            log.resize(4 - generation % 2).await.unwrap();
+            let writer = log.writer();
+            append_numbers(&writer, 0..4).await;
+            writer.close().await;
+        }
+        log.move_group("ahead", Start::End).await.unwrap();
+        assert_eq!(log.maintain().await.unwrap(), 0);
+        network.take_requests();
+        log.maintain().await.unwrap();
+        let requests = network.take_requests();
+        println!("{generations} generations: {requests}");
+        requests.split(", ").find_map(|it| it.strip_suffix(" list")).unwrap().parse::<u32>().unwrap()
+    };
+    assert!(lists(40).await <= 5 * lists(10).await);
+}

@@ -236,3 +236,25 @@ async fn takeovers_add_no_request_to_later_maintenance() {
     }
     assert!(costs[0] == costs[1] && costs[0].ends_with("get"), "{costs:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn follower_of_many_partitions_reads_little_ahead() {
+    let calls = leasehold_layers::Metrics::new();
+    let store = leasehold_core::Store::new(leasehold_memory::Memory::new()).layer(calls.clone());
+    let log = Log::create(&store, "log").partitions(48).await.unwrap();
+    let writer = log.writer();
+    for number in 0..48 * 64 {
+        writer.append(Message::new(format!("{number:32768}"))).await.unwrap();
+    }
+    writer.close().await;
+    log.compact().await.unwrap();
+    let before = calls.snapshot();
+    let mut reader = log.read_all().follow();
+    reader.next().await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    let bytes = calls.snapshot().since(&before).bytes_out;
+    assert!(bytes < 40 << 20, "{bytes} of 96 MiB");
+    for _ in 1..48 * 64 {
+        reader.next().await.unwrap().unwrap();
+    }
+}

@@ -72,7 +72,7 @@ impl Compaction {
         self.task.spawn(async move {
             let run = async {
                 compact(&partition, goal).await?;
-                log.apply_retention(&partition).await.map(|(retention, _)| retention)
+                log.apply_retention(&partition, true).await.map(|(retention, _)| retention)
             };
             let warn = |error| tracing::warn!(%partition, %error, "compaction failed, and is retried later");
             run.await.map_err(warn).ok()
