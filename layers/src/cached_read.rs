@@ -10,6 +10,11 @@ pub(crate) enum CachedRead {
 }
 
 impl CachedRead {
+    /// Returns a value that can be kept. `bytes` may be a part of a much larger receive buffer.
+    pub(crate) fn compact(metadata: Metadata, bytes: Bytes) -> Self {
+        Self::Value(metadata, Vec::from(bytes).into_boxed_slice().into())
+    }
+
     /// Returns what a `get` with `options` would return for this value.
     pub(crate) fn to_result(&self, options: &GetOptions) -> Result<GetResult> {
         let Self::Value(metadata, bytes) = self else { return Ok(GetResult::NotFound) };

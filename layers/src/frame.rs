@@ -37,6 +37,8 @@ pub(crate) use format::{
     ChunkHeader, CodecHeader, FrameKind, FrameTag, MAX_CODEC_HEADER_BYTES, corrupt_frame,
 };
 pub(crate) use header::Header;
+#[cfg(feature = "compress")]
+pub(crate) use offload::MAX_INLINE_BYTES;
 
 /// The size of the first read for a `head` or a range.
 ///

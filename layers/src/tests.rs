@@ -198,6 +198,41 @@ fn disk_cache_writes_without_the_task_of_a_stopped_runtime() {
     });
 }
 
+#[cfg(feature = "verify")]
+#[test]
+fn wait_for_disk_ends_beside_the_first_write_of_a_runtime() {
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    let runtime = || Builder::new_current_thread().enable_all().build().unwrap();
+    let (reader, waiter) = (runtime(), runtime());
+    let (value, mut writes) = (leasehold_core::Bytes::from(vec![7; 1 << 20]), 0);
+    for _ in 0..500 {
+        let cache = Cache::revalidate(0).on_disk(memory(), 16 << 20);
+        let (store, has_read) = (memory().layer(cache.clone()), AtomicBool::new(false));
+        thread::scope(|scope| {
+            scope.spawn(|| {
+                // The runtime is idle afterwards.
+                reader.block_on(async {
+                    store.put("k", value.clone()).await.unwrap();
+                    for _ in 0..2 {
+                        store.get("k").await.unwrap().unwrap().bytes().await.unwrap();
+                    }
+                });
+                has_read.store(true, Ordering::Release);
+            });
+            let wait =
+                || waiter.block_on(async { timeout(Duration::from_secs(20), cache.wait_for_disk()).await });
+            while !has_read.load(Ordering::Acquire) {
+                wait().unwrap();
+            }
+            wait().unwrap();
+        });
+        writes += cache.stats().disk_writes;
+    }
+    // A part that arrives during a wait is not written.
+    assert!(writes > 0);
+}
+
 #[test]
 fn layers_outside_of_tokio_work_or_name_the_cause() {
     outside_tokio(async || {

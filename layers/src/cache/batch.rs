@@ -108,7 +108,7 @@ impl CacheAdapter {
                 self.record_miss();
                 let Object { metadata, body, .. } = object;
                 let bytes = body.receive(self.loader.max_value_bytes).await?;
-                let value = CachedRead::Value(metadata, bytes);
+                let value = CachedRead::compact(metadata, bytes);
                 insert(value.clone());
                 self.respond(&get.key, &value, &get.options).map(Outcome::Got)
             }

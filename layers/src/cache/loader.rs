@@ -89,7 +89,7 @@ impl Loader {
             GetResult::Found(object) if self.is_cacheable(&object) => {
                 let Object { metadata, body, .. } = object;
                 let bytes = body.receive(self.max_value_bytes).await?;
-                let value = CachedRead::Value(metadata, bytes);
+                let value = CachedRead::compact(metadata, bytes);
                 read.insert_requested_at(value.clone(), fetched.requested_at);
                 Ok(if fetched.is_hit { Loaded::Unchanged(value) } else { Loaded::Value(value) })
             }

@@ -487,3 +487,26 @@ async fn calls_that_write_decide_by_the_stored_value() {
     let sum = leasehold_core::increment_with_cas(&**store.adapter(), &key, 1, &backoff, store.environment());
     assert_eq!(sum.await.unwrap(), 2);
 }
+
+#[tokio::test]
+async fn small_value_does_not_keep_its_receive_buffer() {
+    let CacheSetup { inner, store, cache, .. } = bounded_staleness();
+    let buffer = leasehold_core::Bytes::from(vec![7; 1 << 20]);
+    for key in ["get", "batch"] {
+        inner.put(key, buffer.slice(..10)).await.unwrap();
+    }
+    store.get("get").await.unwrap();
+    drop(
+        store
+            .batch(
+                vec![Operation::Get(Key::new("batch").unwrap(), GetOptions::default())],
+                Default::default(),
+            )
+            .await,
+    );
+    for key in ["get", "batch"] {
+        inner.delete(key).await.unwrap();
+        assert!(text(&store, key).await.is_some(), "{:?}", cache.stats());
+    }
+    assert!(buffer.is_unique());
+}

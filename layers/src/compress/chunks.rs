@@ -38,7 +38,7 @@ impl ChunkCodec for CompressChunks {
             append(raw, false);
             return Ok(());
         };
-        self.pools.compress(codec, self.level, |compressor| match compressor.compress(raw) {
+        self.pools.compress(codec, self.level, raw.len(), |compressor| match compressor.compress(raw) {
             Some(compressed) => append(compressed, true),
             None => append(raw, false),
         })

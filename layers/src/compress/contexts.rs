@@ -1,13 +1,15 @@
 //! Pools of codec contexts. Creating a context costs more than compressing a kilobyte.
 
+use std::{sync::LazyLock, thread::available_parallelism};
+
 use flate2::{Compression, Decompress, FlushCompress, FlushDecompress, Status};
 use leasehold_core::{Error, ErrorKind, Result};
 use lz4_flex::block::{CompressTable, compress_into_with_table, decompress_into, get_maximum_output_size};
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex};
 use zstd_safe::{CCtx, CParameter, DCtx};
 
 use super::Codec;
-use crate::frame::corrupt_frame;
+use crate::frame::{MAX_INLINE_BYTES, corrupt_frame};
 
 /// The largest number of idle contexts in each pool.
 const MAX_IDLE: usize = 32;
@@ -19,16 +21,32 @@ const LZ4_SMALL_BYTES: usize = u16::MAX as usize;
 pub(super) struct ContextPools {
     compressors: Mutex<Vec<Compressor>>,
     decompressors: Mutex<Vec<Decompressor>>,
+    /// The number of large inputs that are being compressed.
+    running: Mutex<usize>,
+    finished: Condvar,
+}
+
+/// A large input that is being compressed.
+struct Turn<'a>(&'a ContextPools);
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        *self.0.running.lock() -= 1;
+        self.0.finished.notify_one();
+    }
 }
 
 impl ContextPools {
-    /// Runs `work` with a compressor from the pool, or with a new one if the pool is empty.
+    /// Runs `work` on `bytes` bytes with a compressor from the pool, or with a new one.
     pub(super) fn compress<T>(
         &self,
         codec: Codec,
         level: i32,
+        bytes: usize,
         work: impl FnOnce(&mut Compressor) -> T,
     ) -> Result<T> {
+        // Smaller inputs run on the caller's thread, which must not wait.
+        let _turn = (bytes > MAX_INLINE_BYTES).then(|| self.wait_for_core());
         let idle = self.compressors.lock().pop();
         let mut compressor = match idle {
             Some(compressor) => compressor,
@@ -46,6 +64,15 @@ impl ContextPools {
         let done = work(&mut decompressor);
         return_to_pool(&self.decompressors, decompressor);
         done
+    }
+
+    /// Blocks while each core has an input. Further contexts would only need memory.
+    fn wait_for_core(&self) -> Turn<'_> {
+        static CORES: LazyLock<usize> = LazyLock::new(|| available_parallelism().map_or(1, usize::from));
+        let mut running = self.running.lock();
+        self.finished.wait_while(&mut running, |running| *running >= *CORES);
+        *running += 1;
+        Turn(self)
     }
 }
 
@@ -174,5 +201,20 @@ impl Decompressor {
             true => Ok(()),
             false => Err(corrupt_frame("a chunk does not decompress to its expected length")),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_inputs_need_one_context_for_each_core() {
+        let (pools, cores) = (ContextPools::default(), available_parallelism().unwrap().get());
+        let raw = Vec::from_iter((0..1_u32 << 18).flat_map(u32::to_le_bytes));
+        let compress =
+            || pools.compress(Codec::Zstd, 9, raw.len(), |it| it.compress(&raw).is_some()).unwrap();
+        std::thread::scope(|scope| (0..cores + 30).for_each(|_| drop(scope.spawn(compress))));
+        assert!(pools.compressors.lock().len() <= cores);
     }
 }

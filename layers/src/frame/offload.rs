@@ -4,7 +4,7 @@ use leasehold_core::{Error, ErrorKind, Result};
 use tokio::runtime::Handle;
 
 /// Up to this size, encoding a value takes less time than switching threads.
-pub(super) const MAX_INLINE_BYTES: usize = 64 << 10;
+pub(crate) const MAX_INLINE_BYTES: usize = 64 << 10;
 
 /// Runs `work`, which processes about `bytes` bytes.
 ///

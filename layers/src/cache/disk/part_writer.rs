@@ -2,12 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::future::{AbortHandle, FutureExt, abortable};
+use futures_util::future::{AbortHandle, FutureExt, abortable, join};
 use leasehold_core::{Bytes, Clock};
 use parking_lot::Mutex;
 use tokio::{
     runtime::Handle,
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
+    task::unconstrained,
 };
 
 use super::{part::PartId, part_index::disk_usage, part_store::PartStore};
@@ -38,12 +39,14 @@ impl PendingParts {
 
     /// Waits until no part is pending.
     pub(super) async fn written(&self) {
-        if let Ok(runtime) = Handle::try_current() {
-            self.tasks.adopt(&runtime);
-        }
-        drop(
-            self.permits.acquire_many(MAX_PENDING_UNITS as u32).await.expect("the semaphore is never closed"),
-        );
+        let adopt = async {
+            if let Ok(runtime) = Handle::try_current() {
+                self.tasks.adopt(&runtime);
+            }
+        };
+        // The first poll takes all free permits. So each part for which it waits has a task
+        // already.
+        drop(join(unconstrained(self.permits.acquire_many(MAX_PENDING_UNITS as u32)), adopt).await);
     }
 }
 
@@ -104,13 +107,14 @@ impl PartWriter {
         let units = bytes.as_ref().map_or(0, Bytes::len).div_ceil(PENDING_UNIT_BYTES).max(1);
         let Ok(runtime) = Handle::try_current() else { return };
         self.pending.tasks.adopt(&runtime);
-        let Ok(permit) = self.pending.permits.clone().try_acquire_many_owned(units as u32) else { return };
         let mut task = self.task.lock();
         // The task also ends with its runtimes.
         if task.as_ref().is_none_or(|task| task.jobs.is_closed()) {
             *task = Some(self.start(&runtime));
         }
-        if let Some(task) = &*task {
+        if let Some(task) = &*task
+            && let Ok(permit) = self.pending.permits.clone().try_acquire_many_owned(units as u32)
+        {
             let _ = task.jobs.send(Job { part, bytes, _permit: permit });
         }
     }
