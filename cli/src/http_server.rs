@@ -1,8 +1,18 @@
 //! A small HTTP server for the status page and for health checks.
 
-use std::{convert::Infallible, time::Duration};
+use std::{
+    cell::Cell,
+    collections::VecDeque,
+    convert::Infallible,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
-use futures_util::{StreamExt, stream::FuturesUnordered};
+use futures_util::{
+    FutureExt, StreamExt,
+    future::{AbortHandle, abortable},
+    stream::FuturesUnordered,
+};
 use http_body_util::Full;
 use hyper::{Request, Response, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
@@ -16,30 +26,43 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Serves connections until the future is dropped, which closes them.
 ///
-/// A connection has one request, and is closed after `timeout`.
+/// A connection has one request, and is closed after `timeout`. Until its request has arrived, it
+/// is also closed if a newer one needs its place.
 pub(crate) async fn serve<F: Future<Output = Response<Full<Bytes>>>>(
     listener: TcpListener,
     timeout: Duration,
     respond: impl Fn(Request<Incoming>) -> F,
 ) -> Infallible {
-    let service = service_fn(|request| {
-        let response = respond(request);
-        async { Ok::<_, Infallible>(response.await) }
-    });
     let mut http = http1::Builder::new();
     http.keep_alive(false).max_buf_size(MAX_HEADER_BYTES);
-    let mut connections = FuturesUnordered::new();
+    let (respond, mut connections) = (&respond, FuturesUnordered::new());
+    // The connections without a request, the oldest first.
+    let mut idle = VecDeque::<(Weak<()>, AbortHandle)>::new();
     loop {
-        tokio::select! {
-            accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
-                Ok((stream, _)) => {
-                    let connection = http.serve_connection(TokioIo::new(stream), service);
-                    connections.push(time::timeout(timeout, connection));
-                }
-                Err(_) => time::sleep(ACCEPT_PAUSE).await,
-            },
+        idle.retain(|(is_idle, _)| is_idle.strong_count() > 0);
+        let accepted = tokio::select! {
+            biased;
             // The client notices a failed connection itself.
-            Some(_) = connections.next() => {}
+            Some(_) = connections.next() => continue,
+            accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS || !idle.is_empty() => accepted,
+        };
+        let Ok((stream, _)) = accepted else {
+            time::sleep(ACCEPT_PAUSE).await;
+            continue;
+        };
+        if connections.len() >= MAX_CONNECTIONS
+            && let Some((_, oldest)) = idle.iter().find(|(is_idle, _)| is_idle.strong_count() > 0)
+        {
+            oldest.abort();
         }
+        let token = Arc::new(());
+        let (is_idle, token) = (Arc::downgrade(&token), Cell::new(Some(token)));
+        let service = service_fn(move |request| {
+            token.take();
+            respond(request).map(Ok::<_, Infallible>)
+        });
+        let (connection, abort) = abortable(http.serve_connection(TokioIo::new(stream), service));
+        connections.push(time::timeout(timeout, connection));
+        idle.push_back((is_idle, abort));
     }
 }

@@ -53,9 +53,12 @@ pub(crate) struct UiArgs {
     /// Also accept this host name in the browser, besides localhost and IP addresses
     #[arg(long, value_name = "NAME")]
     allow_host: Vec<String>,
-    /// Also show the snapshots in this repository
+    /// Also show the newest snapshot of the store in this repository
     #[arg(long, value_name = "REPOSITORY")]
     snapshots: Option<String>,
+    /// Use only the series whose newest snapshot has this name, as that of a read-only store
+    #[arg(long, requires = "snapshots")]
+    name: Option<String>,
     /// Also show the Raft cluster of the member that has these settings
     #[cfg(feature = "raft")]
     #[arg(long, value_name = "FILE")]
@@ -79,6 +82,7 @@ pub(crate) async fn run(arguments: UiArgs, url: String) -> Result<u8, CliError> 
         stack: shared_stack(&url)?.without_writes(),
         file: Stack::is_stack_file(&url).then_some(url),
         snapshots: arguments.snapshots.as_deref().map(shared_stack).transpose()?.map(Stack::without_writes),
+        series: arguments.name,
         #[cfg(feature = "raft")]
         group: arguments.node.as_deref().map(read_node_file).transpose()?,
         max_age: arguments.max_age,

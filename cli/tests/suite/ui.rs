@@ -6,6 +6,8 @@ mod cost;
 use std::{
     collections::BTreeMap,
     fs,
+    io::{Read, Write},
+    net::TcpStream,
     path::{Path, PathBuf},
     process::{Command, Stdio},
 };
@@ -88,7 +90,12 @@ fn ui_shows_the_lag_and_the_problems_of_groups() {
     let log = |line: &str| store.run(["log"].into_iter().chain(line.split(' '))).expect(0);
     store.run_with_stdin(["log", "append", "jobs"], &b"private\n".repeat(38)).expect(0);
     let ui = Ui::start(store.command(["ui"]));
-    ui.wait_for(&[HEALTHY, "<h2>Logs</h2>", ">jobs<", ">no group<", ">38<"]);
+    ui.wait_for(&[
+        "<h1>1 warning</h1>",
+        "No group reads the 38 messages of “jobs”",
+        "the oldest is from ",
+        ">38<",
+    ]);
     log("consume jobs --group mailer --ttl 10m --count 1 -- true");
     assert!(!ui.wait_for(&["<h1>1 warning</h1>", ">mailer<", ">no worker<", ">37<"]).contains("private"));
     let worker = Running::start(store.command("log consume jobs --group mailer -- sleep 600".split(' ')));
@@ -143,7 +150,72 @@ fn ui_with_missing_copy_shows_the_rest() {
     let ui = Ui::start(combined.command(&["ui"]));
     ui.wait_for(&["Store “copy 1” cannot be read", "does not follow the primary", ">scheduler<"]);
     fs::rename(&unmounted, &copy).unwrap();
-    ui.wait_for(&["<h1>1 warning</h1>", ">complete<"]);
+    ui.wait_for(&["<h1>1 warning</h1>", ">complete as of "]);
+}
+
+#[test]
+fn ui_follows_a_change_of_the_replicas() {
+    let combined = Combined::new("{ home = 'fs:a', copies = ['fs:b'] }");
+    combined.run(&["mirror", "run"]);
+    let ui = Ui::start(combined.command(&["ui"]));
+    for (lost, new) in [("b", "b"), ("b", "c")] {
+        ui.wait_for(&[HEALTHY, ">complete as of "]);
+        fs::remove_dir_all(combined.0.path().join(lost)).unwrap();
+        ui.wait_for(&["does not follow the primary"]);
+        let store = format!("store = {{ home = 'fs:a', copies = ['fs:{new}'] }}");
+        fs::write(combined.0.path().join("stack.toml"), store).unwrap();
+        combined.run(&["init", &format!("fs:{new}")]);
+        combined.run(&["mirror", "set-copies"]);
+        combined.run(&["mirror", "run"]);
+    }
+    ui.wait_for(&[HEALTHY, "/c<"]);
+}
+
+#[test]
+fn ui_judges_the_snapshots_of_its_own_store() {
+    let [store, other, repository] = [(); 3].map(|()| TestStore::new());
+    let save = |store: &TestStore| {
+        store.run(["put", "key", "value"]).expect(0);
+        store.run(["snapshot", "create", &repository.url()]).expect(0);
+    };
+    save(&other);
+    let ui = Ui::start(store.command(["ui", "--snapshots", &repository.url()]));
+    ui.wait_for(&["<h1>1 problem</h1>", "has no snapshot of this store", "1 snapshot of other stores"]);
+    save(&store);
+    ui.wait_for(&[HEALTHY, ">complete<"]);
+    fs::remove_dir_all(repository.path().join("_snapshots%/index%")).unwrap();
+    ui.wait_for(&["<h1>1 problem</h1>", "lacks its index", ">damaged<"]);
+}
+
+#[test]
+fn ui_finds_holders_among_10000_released_names() {
+    let store = TestStore::new();
+    store.run(["lock", "first", "--", "true"]).expect(0);
+    let released = fs::read(store.path().join("_locks%/first")).unwrap();
+    (0..10_000)
+        .for_each(|number| fs::write(store.path().join(format!("_locks%/job-{number}")), &released).unwrap());
+    let (_live, dead) = (
+        hold(&store, &["lock", "z-live", "--ttl", "60s"]),
+        hold(&store, &["lock", "z-dead", "--node", "one"]),
+    );
+    send_signal(dead.supervisor(), "KILL");
+    let ui = Ui::start(store.command(["ui"]));
+    ui.wait_for(&["<h1>1 warning</h1>", "“z-dead” was abandoned by one", ">z-live<"]);
+    let Some(mut browser) = Browser::start() else { return };
+    browser.call("Page.navigate", json!({"url": format!("http://{}/", ui.address)}));
+    browser.wait_for_text("“z-dead” was abandoned by one");
+}
+
+#[test]
+fn ui_responds_beside_idle_connections() {
+    let store = TestStore::new();
+    let ui = Ui::start(store.command(["ui"]));
+    let mut idle = Vec::from_iter((0..140).map(|_| TcpStream::connect(&ui.address).unwrap()));
+    ui.wait_for(&["<h1>"]);
+    // The oldest one was closed, and the newest one has not reached its time limit.
+    assert_eq!(idle[0].read(&mut [0]).unwrap(), 0);
+    idle[127].write_all(b"GET /page.css HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+    assert_eq!(idle[127].read(&mut [0]).unwrap(), 1);
 }
 
 #[test]
@@ -161,10 +233,11 @@ fn ui_with_damaged_records_shows_the_rest() {
 fn ui_continues_after_store_is_replaced() {
     let store = TestStore::new();
     let ui = Ui::start(store.command(["ui"]));
-    ui.wait_for(&[HEALTHY]);
+    ui.wait_for(&["<h1>1 warning</h1>", "Nothing found here", "the layer namespace"]);
     fs::remove_dir_all(store.path()).unwrap();
-    ui.wait_for(&["The store cannot be read"]);
+    ui.wait_for(&["<b>The store cannot be read</b> <span>open in fs:"]);
     store.run(["init"]).expect(0);
+    store.run(["lock", "released", "--", "true"]).expect(0);
     ui.wait_for(&[HEALTHY]);
 }
 
@@ -232,7 +305,7 @@ fn ui_shows_group_until_its_member_ends() {
 #[cfg(feature = "raft")]
 #[test]
 fn ui_asks_a_peer_if_its_member_is_down() {
-    let (site, store) = (crate::support::site::Site::new(), TestStore::new());
+    let (site, store) = (crate::support::site::Site::with_token(), TestStore::new());
     let mut group = site.start_group(|_| String::new());
     group.members.pop();
     let ui = Ui::start(store.command(["ui", "--node", &site.path("c.toml")]));
@@ -243,13 +316,15 @@ fn ui_asks_a_peer_if_its_member_is_down() {
 fn ui_checks_host_token_and_method() {
     const TOKEN: &str = "0123456789abcdef";
     let store = TestStore::new();
-    let mut command = store.command(["ui", "--allow-host", "status.example"]);
+    let mut command =
+        store.command(["ui", "--allow-host", "status.example", "--allow-host", "proxy.example:8443"]);
     command.env("LEASEHOLD_UI_TOKEN", TOKEN);
     let ui = Ui::start(command);
     for (method, host, password, status) in [
         ("GET", "localhost:1", TOKEN, "200"),
         ("GET", "[::1]:1", TOKEN, "200"),
         ("GET", "status.example", TOKEN, "200"),
+        ("GET", "proxy.example:8443", TOKEN, "200"),
         ("GET", "other.example", TOKEN, "421"),
         ("GET", "localhost.example", TOKEN, "421"),
         ("GET", "localhost", "", "401"),
@@ -260,7 +335,7 @@ fn ui_checks_host_token_and_method() {
         let response =
             ui.request(&format!("{method} / HTTP/1.1\r\nHost: {host}\r\nAuthorization: Basic {credentials}"));
         assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{host} {password}: {response}");
-        assert_eq!(response.contains(HEALTHY), status == "200");
+        assert_eq!(response.contains("<h1>"), status == "200");
         assert!(response.contains("content-security-policy: default-src 'none'"));
     }
     assert!(ui.request("GET / HTTP/1.1\r\nHost: localhost").starts_with("HTTP/1.1 401"));
@@ -281,7 +356,7 @@ fn ui_in_browser_is_readable_and_reports_old_data() {
     let start = || Ui::start(store.command(["ui", "--listen", &port.address().to_string()]));
     let ui = start();
     browser.call("Page.navigate", json!({"url": format!("http://{}/", ui.address)}));
-    browser.wait_for_text("No problems found");
+    browser.wait_for_text("Nothing found here");
 
     // The page updates itself, and names stay text.
     let _hostile = hold(&store, &["lock", HOSTILE, "--ttl", "60s"]);
@@ -289,6 +364,13 @@ fn ui_in_browser_is_readable_and_reports_old_data() {
     browser.wait_for_text(HOSTILE);
     browser.wait_for_text("WWW");
     assert_eq!(browser.evaluate("document.querySelectorAll('body img, body script').length"), 0);
+
+    browser.wait_for_text("No problems found");
+    let time = browser.evaluate("getSelection().selectAllChildren(document.querySelector('td')); document.querySelector('time').textContent");
+    wait_for("the page is updated", || {
+        (browser.evaluate("document.querySelector('time').textContent") != time).then_some(())
+    });
+    assert_eq!(browser.evaluate("getSelection().toString()"), HOSTILE);
 
     let phone = json!({"width": 360, "height": 740, "deviceScaleFactor": 1, "mobile": true});
     browser.call("Emulation.setDeviceMetricsOverride", phone);

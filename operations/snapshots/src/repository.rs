@@ -218,6 +218,15 @@ impl SnapshotRepository {
         self.unless_deleted(snapshot, find.await).await
     }
 
+    /// Returns `true` if all parts of the index of `snapshot` exist. It sends one list.
+    ///
+    /// # Errors
+    /// The error of the store.
+    pub async fn has_index(&self, snapshot: &Snapshot) -> Result<bool> {
+        let parts = self.0.list(leasehold_formats::snapshots::index_folder(&snapshot.id)).await?;
+        Ok(parts.len() as u64 >= snapshot.parts)
+    }
+
     /// Returns the keys of the saved values whose size or attributes `store` does not accept.
     ///
     /// # Errors

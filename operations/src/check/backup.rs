@@ -14,7 +14,7 @@ use crate::{
     health::{self, times::MAX_CLOCK_DIFFERENCE},
     snapshot::repository::may_lack_cold_data,
     stores::{standing::is_replaced, traces::is_used},
-    text::{count, first_keys, size, values},
+    text::{first_keys, size, values},
 };
 
 const MAX_CONCURRENT_READS: usize = 16;
@@ -75,20 +75,7 @@ impl Backup {
         reads_all: bool,
         older: u64,
     ) -> Result<()> {
-        let Some(newest) = self.snapshots.last_chunk::<1>() else {
-            let detail = match self.others {
-                0 => "it is empty; check its URL, and run leasehold snapshot create".to_owned(),
-                others => format!(
-                    "it has {} of other stores or names, or created with other layers or keys; see leasehold \
-                     snapshot list (after a move or a recovery, run leasehold snapshot create; for a read-only \
-                     job, add its --name)",
-                    count(others, "snapshot", "snapshots")
-                ),
-            };
-            part.problem("The repository has no snapshot of this store".to_owned(), detail);
-            return Ok(());
-        };
-        part.add(health::snapshots::section(newest, &[], max_age));
+        part.add(health::snapshots::section(self.snapshots.last(), self.others, max_age));
         let Some(snapshot @ Snapshot { id, values: saved, .. }) = self.newest_complete() else {
             return Ok(());
         };

@@ -15,7 +15,7 @@ use crate::text::{size, values};
 /// Reads the last sync of each replica.
 pub async fn mirrors(mirrors: &[MirrorStore], max_age: Duration) -> Result<Section> {
     const NEXT_STEP: &str = "run leasehold maintain";
-    let mut section = Section::new("Mirrors", &["Replica", "State", "Primary", "Last complete"]);
+    let mut section = Section::new("Mirrors", &["Replica", "State", "Primary", "Last sync"]);
     for status in join_all(mirrors.iter().map(MirrorStore::status)).await.into_iter().flatten() {
         let CopyStatus { home: primary, copy: replica, last_pass, error, missed, .. } = status;
         let age = last_pass.map(since);
@@ -40,7 +40,17 @@ pub async fn mirrors(mirrors: &[MirrorStore], max_age: Duration) -> Result<Secti
             ),
             _ => (Health::Good, "complete"),
         };
-        section.row(health, [replica, state.to_owned(), primary, age.map(ago).unwrap_or_default()]);
+        // Only a sync shows whether later writes have arrived.
+        let as_of = age.filter(|_| state == "complete").map(|age| format!(" as of {}", ago(age)));
+        section.row(
+            health,
+            [
+                replica,
+                state.to_owned() + &as_of.unwrap_or_default(),
+                primary,
+                age.map(ago).unwrap_or_default(),
+            ],
+        );
     }
     Ok(section)
 }

@@ -98,8 +98,13 @@ impl Section {
     /// Returns a section that could not be read.
     pub fn failed(title: &'static str, reason: String) -> Self {
         let mut section = Self::new(title, &[]);
-        section.problem(format!("{title} cannot be read"), "");
+        section.problem(format!("{title} cannot be read"), &reason);
         Self { failure: Some(reason), ..section }
+    }
+
+    /// Returns `true` if the section has neither rows nor findings.
+    pub fn is_empty(&self) -> bool {
+        self.rows.is_empty() && self.findings.is_empty()
     }
 
     /// Adds a row.

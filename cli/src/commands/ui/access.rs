@@ -50,7 +50,10 @@ impl Access {
         let host = authority.host();
         host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
             || host.eq_ignore_ascii_case("localhost")
-            || self.host_names.iter().any(|name| host.eq_ignore_ascii_case(name))
+            || self.host_names.iter().any(|name| {
+                // The port proves nothing, and a proxy can change it.
+                host.eq_ignore_ascii_case(name.split_once(':').map_or(name, |(name, _)| name))
+            })
     }
 
     /// Returns `true` if there is no access token, or if it is the password of the request (RFC

@@ -20,6 +20,17 @@ function showAge() {
   document.title = "Out of date";
 }
 
+// Changes only the nodes that differ, so that selected text stays selected.
+function patch(old, next) {
+  if (!old.cloneNode().isEqualNode(next.cloneNode())) {
+    old.replaceWith(next);
+    return;
+  }
+  const [present, wanted] = [[...old.childNodes], [...next.childNodes]];
+  present.forEach((child, index) => (index < wanted.length ? patch(child, wanted[index]) : child.remove()));
+  wanted.slice(present.length).forEach((child) => old.append(child));
+}
+
 async function update() {
   clearTimeout(timer);
   if (document.hidden || isUpdating) return;
@@ -31,7 +42,7 @@ async function update() {
     const page = new DOMParser().parseFromString(await response.text(), "text/html");
     const main = page.querySelector("main[data-interval-ms]");
     if (response.ok && main) {
-      document.querySelector("main").replaceWith(main);
+      patch(document.querySelector("main"), main);
       document.title = page.title;
       updated = Date.now();
       failure = null;

@@ -28,8 +28,7 @@ pub(super) fn render(status: &Status, interval: Duration) -> Html {
         Html::element("span", &[("class", "name")], status.name.as_str()),
         Html::element("span", &[], [Html::markup("read at "), Html::element("time", &[], time.as_str())]),
     ];
-    let (used, unused): (Vec<_>, Vec<_>) =
-        status.sections.iter().partition(|section| !section.rows.is_empty() || !section.findings.is_empty());
+    let (used, unused): (Vec<_>, Vec<_>) = status.sections.iter().partition(|section| !section.is_empty());
     let mut main = Html::from([
         Html::element("header", &[], header),
         summary(&verdict, &findings),

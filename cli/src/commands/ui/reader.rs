@@ -1,13 +1,20 @@
 //! [`StatusReader`]: reads all sections of the page, so that one failure hides no other section.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    fs,
+    path::Path,
+    time::{Duration, SystemTime},
+};
 
 use futures_util::{FutureExt, TryFutureExt, future::join_all};
 use leasehold::{
     Clock, OpenStack, Stack, Store, SystemClock, coordination::membership::Members,
     snapshots::SnapshotRepository,
 };
-use leasehold_operations::health::{Section, Survey, composites, snapshots, times::within};
+use leasehold_operations::{
+    health::{Health, Section, Survey, composites, snapshots, times::within},
+    stores::open::shared_stack,
+};
 use tokio::sync::OnceCell;
 
 use super::{
@@ -25,6 +32,8 @@ pub(super) struct Sources {
     /// The path of the stack file, if there is one.
     pub(super) file: Option<String>,
     pub(super) snapshots: Option<Stack>,
+    /// The name of the series in `snapshots`, if the store does not record it.
+    pub(super) series: Option<String>,
     #[cfg(feature = "raft")]
     pub(super) group: Option<crate::raft_member::NodeFile>,
     /// The age from which a snapshot, a sync or a tier run gives a warning.
@@ -44,6 +53,8 @@ pub(super) struct Status {
 
 pub(super) struct StatusReader {
     sources: Sources,
+    /// The content of the stack file at the last update.
+    file_content: Option<Vec<u8>>,
     opened: Option<OpenStack>,
     /// Kept between updates, because it measures the time between heartbeats.
     members: OnceCell<Members>,
@@ -64,23 +75,41 @@ impl StatusReader {
                 return Err(error);
             }
         }
-        Ok(Self { sources, opened: None, members: OnceCell::new(), cache: RecordCache::default() })
+        Ok(Self {
+            sources,
+            file_content: None,
+            opened: None,
+            members: OnceCell::new(),
+            cache: RecordCache::default(),
+        })
     }
 
     pub(super) async fn read(&mut self) -> Status {
-        let time = SystemClock.wall();
+        let (time, reloaded) = (SystemClock.wall(), self.reload());
         let Survey { stores, migrations, open_may_write, .. } =
             Survey::of(&self.sources.stack, READ_TIMEOUT).await;
-        let opened = match self.opened.take().filter(|_| !open_may_write) {
-            Some(opened) => Ok(opened),
-            None => open(&self.sources.stack, open_may_write).await,
+        let opened = match (reloaded, self.opened.take().filter(|_| !open_may_write)) {
+            (Err(error), _) => Err(error),
+            (_, Some(opened)) => Ok(opened),
+            _ => open(&self.sources.stack, open_may_write).await,
         };
         let name = self.sources.file.clone().or(opened.as_ref().ok().map(|opened| opened.store.to_string()));
         let (mut sections, others) = match opened {
             Ok(opened) => {
-                let (sections, others) = tokio::join!(self.read_store(&opened), self.read_others());
-                // A directory that was replaced, for example by a restore, must be opened again.
-                match sections.iter().any(|section| section.title == "Nodes" && section.failure.is_some()) {
+                let (mut sections, others) =
+                    tokio::join!(self.read_store(&opened), self.read_others(Some(&opened.store)));
+                let is_single = self.sources.stack.members().is_empty();
+                if is_single && self.cache.is_empty() && sections.iter().chain(&others).all(Section::is_empty)
+                {
+                    sections.push(nothing_found());
+                }
+                // A store that was replaced, by a restore or by `set-copies`, must be opened again.
+                let may_be_replaced = |section: &Section| match section.title {
+                    "Nodes" => section.failure.is_some(),
+                    "Mirrors" => section.findings.iter().any(|finding| finding.health == Health::Problem),
+                    _ => false,
+                };
+                match sections.iter().any(may_be_replaced) {
                     true => self.members = OnceCell::new(),
                     false => self.opened = Some(opened),
                 }
@@ -88,7 +117,7 @@ impl StatusReader {
             }
             Err(error) => {
                 self.members = OnceCell::new();
-                (vec![Section::failed("The store", error.message)], self.read_others().await)
+                (vec![Section::failed("The store", error.message)], self.read_others(None).await)
             }
         };
         if !self.sources.stack.members().is_empty() {
@@ -96,6 +125,19 @@ impl StatusReader {
         }
         sections.extend(others);
         Status { name: name.unwrap_or_default(), time, sections }
+    }
+
+    /// Reads the stack file again if it has changed.
+    fn reload(&mut self) -> Result<(), CliError> {
+        let Some(file) = self.sources.file.as_ref().filter(|file| Path::new(file).is_file()) else {
+            return Ok(());
+        };
+        let content = fs::read(file).ok();
+        if content != self.file_content {
+            self.sources.stack = shared_stack(file)?.without_writes();
+            (self.file_content, self.opened, self.members) = (content, None, OnceCell::new());
+        }
+        Ok(())
     }
 
     async fn read_store(&self, opened: &OpenStack) -> Vec<Section> {
@@ -112,7 +154,7 @@ impl StatusReader {
         ];
         // Logs need linearizable reads, so other stores have none that could be shown.
         if store.capabilities().supports(leasehold::Capability::Linearizable) {
-            reads.push(section("Logs", super::parts::logs::read(store, &opened.store)).boxed_local());
+            reads.push(section("Logs", super::parts::logs::read(store, &opened.store, cache)).boxed_local());
         }
         if !opened.mirrors.is_empty() {
             reads.push(
@@ -138,8 +180,8 @@ impl StatusReader {
         [nodes, shards].into_iter().chain(others).collect()
     }
 
-    /// Reads the sections that do not depend on the store.
-    async fn read_others(&self) -> Vec<Section> {
+    /// Reads the sections of other sources. `store` is `None` if it could not be opened.
+    async fn read_others(&self, store: Option<&Store>) -> Vec<Section> {
         let mut reads = Vec::new();
         #[cfg(feature = "raft")]
         if let Some(file) = &self.sources.group {
@@ -152,16 +194,27 @@ impl StatusReader {
             });
             reads.push(read.boxed_local());
         }
-        if let Some(stack) = &self.sources.snapshots {
+        if let Some((stack, store)) = self.sources.snapshots.as_ref().zip(store) {
             let read = async {
                 let repository = SnapshotRepository::new(open_store(stack).await?)?;
-                let (finished, unfinished) = (repository.finished().await?, repository.unfinished().await?);
-                Ok(snapshots::section(&finished, &unfinished, self.sources.max_age))
+                Ok(snapshots::read(&repository, store, self.sources.series.as_deref(), self.sources.max_age)
+                    .await?)
             };
             reads.push(section("Snapshots", read).boxed_local());
         }
         join_all(reads).await
     }
+}
+
+/// Returns the section for a store without records, which is also what a mistyped prefix has.
+fn nothing_found() -> Section {
+    let mut section = Section::new("Records", &[]);
+    section.warning(
+        "Nothing found here: no lock, node or log".to_owned(),
+        "if programs use a namespace, name it as the prefix of the bucket, or in a stack file with the layer \
+         namespace; leasehold ls shows the folders",
+    );
+    section
 }
 
 /// Runs `read` with a time limit.

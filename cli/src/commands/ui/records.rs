@@ -21,10 +21,19 @@ use tokio::time::timeout;
 use self::listing::Listing;
 
 /// The folders that each update lists. The other internal folders have nothing for the status page.
-static FOLDERS: LazyLock<[String; 5]> = LazyLock::new(|| {
+///
+/// Each has the number of keys at which its list ends. Beside names, there are sessions of locks
+/// and values of leaders.
+static FOLDERS: LazyLock<[(String, usize); 5]> = LazyLock::new(|| {
     let [locks, elections, members] = records::folders();
-    [locks, elections, LOGS.to_owned(), members, records::SHARD_DATA.to_owned()]
+    let [logs, shard_data] = [LOGS, records::SHARD_DATA].map(str::to_owned);
+    let names = MAX_NAMES + MAX_KEYS;
+    [(locks, names), (elections, names), (logs, MAX_KEYS), (members, MAX_KEYS), (shard_data, MAX_KEYS)]
 });
+/// The largest number of locks, of elections and of logs that the page reads.
+pub(super) const MAX_NAMES: usize = 50_000;
+/// The number of other keys that are listed in a folder. It is three requests on a bucket.
+const MAX_KEYS: usize = 3_000;
 /// The size of the largest value that is kept, in bytes.
 const MAX_VALUE_BYTES: usize = 64 << 10;
 /// The number of updates for which a record is kept without a read. An update can fail halfway.
@@ -69,14 +78,15 @@ impl RecordCache {
     /// time limit for the lists.
     pub(super) async fn update(&self, store: &Store, max_pause: Duration, limit: Duration) -> Store {
         let started = SystemClock.boottime();
-        let list = |folder| async move { timeout(limit, Listing::read(store, folder)).await.ok()?.ok() };
-        let listings = join_all(FOLDERS.iter().map(String::as_str).map(list)).await;
+        let lists =
+            FOLDERS.iter().map(|(folder, max_keys)| timeout(limit, Listing::read(store, folder, *max_keys)));
+        let listings = Vec::from_iter(join_all(lists).await.into_iter().map(|listing| listing.ok()?.ok()));
         let mut state = self.state();
         let update = state.update + 1;
         state.records.retain(|_, record| update - record.used <= MAX_UNUSED_UPDATES);
         // The sections report the failure. The store that returns can be another one with the same
         // versions.
-        for (folder, _) in FOLDERS.iter().zip(&listings).filter(|(_, listing)| listing.is_none()) {
+        for ((folder, _), _) in FOLDERS.iter().zip(&listings).filter(|(_, listing)| listing.is_none()) {
             state.records.retain(|key, _| !key.starts_with(folder));
         }
         state.follows_pause = state.last_listed.is_none_or(|last| started.saturating_sub(last) > max_pause);
@@ -89,6 +99,17 @@ impl RecordCache {
     /// Returns `true` if the record was written at an unknown time while the page was closed.
     pub(super) fn has_unknown_age(&self, key: &str) -> bool {
         self.state().records.get(key).is_some_and(|record| record.has_unknown_age)
+    }
+
+    /// Returns `true` if the last update has listed all folders, and found no key.
+    pub(super) fn is_empty(&self) -> bool {
+        let state = self.state();
+        state.last_listed.is_some() && state.listings.iter().all(Listing::is_empty)
+    }
+
+    /// Reports that this update has left records unread. Their ages are unknown in the next one.
+    pub(super) fn set_incomplete(&self) {
+        self.state().last_listed = None;
     }
 
     /// Lets the next read of `key` go to the store.

@@ -101,7 +101,7 @@ pub(in crate::commands::ui) async fn leaders(
         let liveness = Liveness::read(store, cache, &key, view.ttl.get()).await?;
         Ok(Some((view, liveness)))
     };
-    for (view, liveness) in read_each(&mut section, elections.names(), read).await? {
+    for (view, liveness) in read_each(&mut section, cache, elections.names(), read).await? {
         let (name, leader) = (view.name.as_str(), view.node.name());
         let fact = format!("Election “{name}” has no leader");
         let (health, state) = match liveness {

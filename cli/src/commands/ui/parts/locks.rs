@@ -52,7 +52,7 @@ pub(in crate::commands::ui) async fn read(store: &Store, cache: &RecordCache) ->
         }
         Ok(Some((lock, holders)))
     };
-    for (lock, holders) in read_each(&mut section, locks.names(), read).await? {
+    for (lock, holders) in read_each(&mut section, cache, locks.names(), read).await? {
         add_row(&mut section, &lock, &holders);
     }
     Ok(section)

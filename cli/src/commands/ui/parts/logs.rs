@@ -9,17 +9,21 @@ use leasehold::{
 };
 use leasehold_operations::health::{
     Health, Section, logs,
-    times::{rounded, since},
+    times::{ago, rounded, since},
 };
 
 use super::read_each;
-use crate::{exit::CliError, output};
+use crate::{commands::ui::records::RecordCache, exit::CliError, output};
 
 /// The time after which a waiting message is a problem, as in the documented alert.
 const MAX_WAIT: Duration = Duration::from_secs(15 * 60);
 
-/// Reads the logs from `cached`, which is `store` with a cache.
-pub(in crate::commands::ui) async fn read(cached: &Store, store: &Store) -> Result<Section, CliError> {
+/// Reads the logs from `cached`, which is `store` with `cache`.
+pub(in crate::commands::ui) async fn read(
+    cached: &Store,
+    store: &Store,
+    cache: &RecordCache,
+) -> Result<Section, CliError> {
     let mut section = logs::section();
     let names = stream::iter(Log::list(cached).await?).map(Ok).boxed();
     let read = async |name: &str| {
@@ -28,10 +32,22 @@ pub(in crate::commands::ui) async fn read(cached: &Store, store: &Store) -> Resu
             // The cache mixes records of different times, which can look like damage.
             _ => read_status(store, name).await?,
         };
-        Ok(Some((name.to_owned(), status)))
+        let oldest = match status.groups.is_empty() {
+            true => Log::open(cached, name).await?.oldest_message(&status).await?,
+            false => None,
+        };
+        Ok(Some((name.to_owned(), status, oldest)))
     };
-    for (name, status) in read_each(&mut section, names, read).await? {
-        logs::add_with(&mut section, &name, &status, |section, group| report_lag(section, &name, group));
+    for (name, status, oldest) in read_each(&mut section, cache, names, read).await? {
+        if status.groups.is_empty() && status.messages() > 0 {
+            let messages = output::count(status.messages(), "message", "messages");
+            let age = oldest.map(|time| format!("the oldest is from {}; ", ago(since(time))));
+            let detail = age.unwrap_or_default() + "if the log is a queue, start leasehold log consume";
+            let health = section.warning(format!("No group reads the {messages} of “{name}”"), detail);
+            section.row(health, [name.as_str(), "no group", &status.messages().to_string()]);
+        } else {
+            logs::add_with(&mut section, &name, &status, |section, group| report_lag(section, &name, group));
+        }
     }
     Ok(section)
 }

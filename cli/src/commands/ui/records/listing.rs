@@ -3,18 +3,24 @@
 use futures_util::{StreamExt, TryStreamExt};
 use leasehold::{Entry, ListOptions, Result, Store, Version};
 
-/// The number of keys that are listed in a folder. It is three requests on a bucket.
-pub(super) const MAX_KEYS: usize = 3_000;
-
 pub(super) struct Listing {
     folder: &'static str,
     /// In the order of their keys.
     entries: Vec<Entry>,
+    max_keys: usize,
 }
 
 impl Listing {
-    pub(super) async fn read(store: &Store, folder: &'static str) -> Result<Self> {
-        Ok(Self { folder, entries: store.list(folder).stream().take(MAX_KEYS).try_collect().await? })
+    pub(super) async fn read(store: &Store, folder: &'static str, max_keys: usize) -> Result<Self> {
+        Ok(Self {
+            folder,
+            entries: store.list(folder).stream().take(max_keys).try_collect().await?,
+            max_keys,
+        })
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
     }
 
     /// Returns the version of `key`, or `Some(None)` if it did not exist.
@@ -43,6 +49,6 @@ impl Listing {
 
     /// Returns the last key if the folder can have more.
     fn cut(&self) -> Option<&str> {
-        self.entries.get(MAX_KEYS - 1).map(|entry| entry.key.as_str())
+        self.entries.get(self.max_keys - 1).map(|entry| entry.key.as_str())
     }
 }

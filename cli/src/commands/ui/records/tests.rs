@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use leasehold::memory::Memory;
 
-use super::{listing::MAX_KEYS, *};
+use super::*;
 
 const LONG: Duration = Duration::from_secs(600);
 
@@ -59,15 +59,25 @@ async fn key_created_after_the_list_is_found() {
 #[tokio::test]
 async fn keys_beyond_the_listing_come_from_the_store() {
     let (store, _, cache) = setup();
-    for key in (0..MAX_KEYS).map(|number| format!("_locks/m/{number:04}")).chain(["_locks/a/1".to_owned()]) {
+    for key in (0..MAX_KEYS)
+        .map(|number| format!("_cluster/logs/m/{number:04}"))
+        .chain(["_cluster/logs/a/1".to_owned()])
+    {
         store.put(key, "").await.unwrap();
     }
-    assert_eq!(text(&cache.update(&store, LONG, LONG).await, "_locks/z").await, None);
-    store.put("_locks/z", "1").await.unwrap();
+    assert_eq!(text(&cache.update(&store, LONG, LONG).await, "_cluster/logs/z").await, None);
+    store.put("_cluster/logs/z", "1").await.unwrap();
     let cached = cache.update(&store, LONG, LONG).await;
-    assert!(text(&cached, "_locks/z").await.is_some());
-    for prefix in ["_locks/", "_locks/a/", "_locks/m/", "_locks/m/00", "_locks/z", "_lock"] {
-        for after in ["_", "_locks/a/1", "_locks/m/0007"] {
+    assert!(text(&cached, "_cluster/logs/z").await.is_some());
+    for prefix in [
+        "_cluster/logs/",
+        "_cluster/logs/a/",
+        "_cluster/logs/m/",
+        "_cluster/logs/m/00",
+        "_cluster/logs/z",
+        "_cluster/log",
+    ] {
+        for after in ["_", "_cluster/logs/a/1", "_cluster/logs/m/0007"] {
             let list = async |store: &Store| store.list(prefix).all().start_after(after).await.unwrap();
             assert_eq!(list(&cached).await, list(&store).await, "{prefix} after {after}");
         }
