@@ -10,6 +10,7 @@ use std::{
     net::TcpStream,
     path::{Path, PathBuf},
     process::{Command, Stdio},
+    time::Duration,
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -211,11 +212,10 @@ fn ui_responds_beside_idle_connections() {
     let store = TestStore::new();
     let ui = Ui::start(store.command(["ui"]));
     let mut idle = Vec::from_iter((0..140).map(|_| TcpStream::connect(&ui.address).unwrap()));
-    ui.wait_for(&["<h1>"]);
-    // The oldest one was closed, and the newest one has not reached its time limit.
-    assert_eq!(idle[0].read(&mut [0]).unwrap(), 0);
-    idle[127].write_all(b"GET /page.css HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
-    assert_eq!(idle[127].read(&mut [0]).unwrap(), 1);
+    // The server would close an idle connection after 60 s.
+    idle.iter().for_each(|stream| stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap());
+    idle[139].write_all(b"GET /page.css HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+    assert_eq!([139, 0].map(|index| idle[index].read(&mut [0]).unwrap()), [1, 0]);
 }
 
 #[test]

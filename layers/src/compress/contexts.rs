@@ -32,7 +32,7 @@ struct Turn<'a>(&'a ContextPools);
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
         *self.0.running.lock() -= 1;
-        self.0.finished.notify_one();
+        self.0.finished.notify_all();
     }
 }
 
@@ -70,7 +70,9 @@ impl ContextPools {
     fn wait_for_core(&self) -> Turn<'_> {
         static CORES: LazyLock<usize> = LazyLock::new(|| available_parallelism().map_or(1, usize::from));
         let mut running = self.running.lock();
-        self.finished.wait_while(&mut running, |running| *running >= *CORES);
+        while *running >= *CORES {
+            self.finished.wait(&mut running);
+        }
         *running += 1;
         Turn(self)
     }

@@ -8,7 +8,7 @@ fn run_jobs(limit: u32, store: &str, further: &str) {
         r#"
 ulimit -n {limit}
 echo 'store = {store}' > stack.toml
-for folder in $(seq 300); do mkdir -p site/$folder; for name in a b c; do echo $folder > site/$folder/$name; done; done
+for folder in $(seq 900); do mkdir -p site/$folder; for name in a b c; do echo $folder > site/$folder/$name; done; done
 $LH init; $LH init backup; $LH init new
 $LH import site; sed -i s/$/0/ site/*/*; $LH lock outer -- $LH import site --replace
 $LH log create jobs --partitions 200; seq 2000 | $LH log append jobs
