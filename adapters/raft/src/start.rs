@@ -82,7 +82,7 @@ impl NodeBuilder {
         parts.raft.stop().await;
         parts.log_end.update().await?;
         if !self.lacks_credentials() {
-            AccessRecord { needs_roles: true }.write(&state).await?;
+            AccessRecord { needs_roles: true, is_open: false }.write(&state).await?;
         }
         // Until the identity exists, the cluster has not been used.
         identity.write(&state).await
@@ -118,6 +118,8 @@ impl NodeBuilder {
         let identity = self.join(&state, &member).await.map_err(with_cure)?;
         let (id, group) = (identity.member, identity.group.expect("the member has joined its cluster"));
         let access = AccessRecord::read(&state).await.map_err(with_cure)?;
+        // Members without an access token cannot reach one with TLS.
+        let access = access.filter(|access| !access.is_open || self.tls.is_none());
         self.check_credentials(access.is_some_and(|access| access.needs_roles))?;
         let peers = connect_peers(group, credentials.clone());
         let parts = self.open_raft(&state, id, identity.has_log, &peers).await;
@@ -156,8 +158,10 @@ impl NodeBuilder {
         });
         group.check_start(&self.peers).await?;
         let mut tasks = JoinSet::new();
-        if access.is_none() && self.tls.is_none() && !self.lacks_credentials() {
-            tasks.spawn(group.clone().require_token_after(group.admit_anonymous_members().await));
+        let (has_only_token, mut with_token) = (self.tls.is_none() && !self.lacks_credentials(), Vec::new());
+        if has_only_token && access.is_none_or(|it| it.is_open) && !group.settle_access(&mut with_token).await
+        {
+            tasks.spawn(group.clone().wait_for_tokens(with_token));
         }
         group.raft.enable_elections();
         let server = self.server(&group).serve(socket.listen(BACKLOG).map_err(cannot_listen)?)?;
@@ -249,7 +253,7 @@ impl NodeBuilder {
         };
         let ChangeResponse { group, needs_roles } = self.ask_peers(identity.member, member).await?;
         if needs_roles {
-            AccessRecord { needs_roles }.write(state).await?;
+            AccessRecord { needs_roles, is_open: false }.write(state).await?;
         }
         let identity = Identity { group: Some(group), ..identity };
         identity.write(state).await?;

@@ -1,5 +1,7 @@
 //! Clusters require credentials, and receive them without an outage.
 
+use std::fs;
+
 use leasehold_core::{ErrorKind, Result, Store};
 use leasehold_raft::Node;
 use leasehold_remote::Remote;
@@ -58,20 +60,34 @@ async fn cluster_receives_its_token_one_member_at_a_time() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn member_that_loses_its_token_does_not_open_the_others() {
-    let mut cluster = Cluster::start(3).await;
-    let anonymous = cluster.builders[2].clone();
-    for index in 0..3 {
-        cluster.kill(index);
-        cluster.builders[index] = cluster.builders[index].clone().token("secret");
-    }
-    cluster.restart(0).await;
-    assert!(is_refused(&cluster, 0, None).await);
+async fn member_without_its_token_does_not_open_the_others() {
+    let mut cluster = Cluster::start_with(3, 0, |builder| builder.token("secret")).await;
     let record = cluster.path(0).join("state/access");
-    leasehold_testkit::raft::wait_until("the member has its record", || record.exists()).await;
-    assert_eq!(std::fs::read_to_string(record).unwrap(), r#"{"needs_roles":false}"#);
-    cluster.builders[2] = anonymous;
+    assert_eq!(fs::read_to_string(&record).unwrap(), r#"{"needs_roles":true,"is_open":false}"#);
+    cluster.builders[2] = Node::builder("node-2", cluster.path(2)).listen(cluster.address(2)).anonymous();
     cluster.restart(2).await;
+    cluster.kill(0);
+    // The directories of 0.1.4 lack the file.
+    fs::remove_file(&record).unwrap();
     cluster.restart(0).await;
     assert!(is_refused(&cluster, 0, None).await);
+    assert_eq!(fs::read_to_string(&record).unwrap(), r#"{"needs_roles":false,"is_open":false}"#);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restarts_during_the_upgrade_lock_no_member_out() {
+    let mut cluster = Cluster::start(3).await;
+    for upgraded in 0..2 {
+        cluster.builders[upgraded] = cluster.builders[upgraded].clone().token("secret");
+        (0..3).for_each(|index| cluster.kill(index));
+        for index in 0..3 {
+            cluster.restart(index).await;
+        }
+        while is_refused(&cluster, upgraded, None).await {
+            tokio::task::yield_now().await;
+        }
+        cluster.kill(1 - upgraded);
+        cluster.store(2).put("k", "v").await.unwrap();
+        cluster.store(upgraded).put("k", "v").await.unwrap();
+    }
 }
