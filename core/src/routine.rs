@@ -1,6 +1,6 @@
 //! [`Routine`]: marks the calls that an idle process repeats.
 
-use std::{cell::Cell, future::poll_fn};
+use std::{cell::Cell, future::poll_fn, time::Duration};
 
 thread_local! {
     static CURRENT: Cell<Option<Routine>> = const { Cell::new(None) };
@@ -14,8 +14,8 @@ thread_local! {
 pub enum Routine {
     /// Reads that find out whether something has changed.
     Poll,
-    /// Renewals of leases, and heartbeats.
-    Renewal,
+    /// Renewals of leases, and heartbeats, with their time to live.
+    Renewal(Duration),
 }
 
 impl Routine {

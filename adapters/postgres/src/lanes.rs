@@ -16,7 +16,7 @@ use crate::session::Access;
 
 /// The longest time that a poll waits for its lane, whose connections may have been dropped.
 const MAX_POLL_WAIT: Duration = Duration::from_secs(1);
-/// The same for a renewal.
+/// The same for a renewal. It also waits for at most a twentieth of its time to live.
 const MAX_RENEWAL_WAIT: Duration = Duration::from_millis(500);
 
 pub(crate) struct Lanes {
@@ -35,7 +35,7 @@ impl Lanes {
     /// Waits until the current call may start. It occupies its lane until the result is dropped.
     pub(crate) async fn admit(&self, key: Option<&Key>, access: Access) -> Option<SemaphorePermit<'_>> {
         let (lane, max_wait) = match (Routine::current()?, access) {
-            (Routine::Renewal, _) => (&self.renewals, MAX_RENEWAL_WAIT),
+            (Routine::Renewal(ttl), _) => (&self.renewals, MAX_RENEWAL_WAIT.min(ttl / 20)),
             (_, Access::Write) => return None,
             _ if key.is_some_and(|key| is_session(key)) => (&self.session_polls, MAX_POLL_WAIT),
             _ => (&self.polls, MAX_POLL_WAIT),

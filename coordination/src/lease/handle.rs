@@ -56,6 +56,7 @@ pub(super) fn start(
     let (release, requests) = oneshot::channel();
     let task = RenewalTask {
         driver,
+        ttl,
         validity: validity.clone(),
         cache: inner.cache.clone(),
         name: name.to_owned(),

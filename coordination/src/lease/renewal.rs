@@ -17,7 +17,7 @@ use super::{
     machine::{Command, End, Event, ObservedRecord, RenewMachine},
     validity::{EndReason, Validity},
 };
-use crate::{LeaseState, Token};
+use crate::{LeaseState, Token, Ttl};
 
 type ReleaseReply = oneshot::Sender<Result<RecordAfterRelease>>;
 
@@ -43,6 +43,7 @@ pub(crate) struct ReleaseRequest {
 /// The background task that renews one lease.
 pub(crate) struct RenewalTask {
     pub(crate) driver: Driver,
+    pub(crate) ttl: Ttl,
     pub(crate) validity: Arc<Validity>,
     pub(crate) cache: Arc<RecordCache>,
     pub(crate) name: String,
@@ -60,7 +61,7 @@ impl RenewalTask {
         let mut reply = None;
         let mut releasing = false;
         let mut prefers_delete = false;
-        let mut routine = Some(Routine::Renewal);
+        let mut routine = Some(Routine::Renewal(self.ttl.get()));
         let mut event = Event::Woke;
         loop {
             if !releasing && let Some(request) = try_receive(&mut self.release) {

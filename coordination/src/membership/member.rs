@@ -381,6 +381,6 @@ async fn run_heartbeats(member: Weak<MemberInner>, mut status: watch::Receiver<M
             () = sleep => {}
         }
         let Some(member) = member.upgrade() else { return };
-        pause = Some(Routine::mark(Some(Routine::Renewal), member.heartbeat()).await);
+        pause = Some(Routine::mark(Some(Routine::Renewal(member.ttl.get())), member.heartbeat()).await);
     }
 }

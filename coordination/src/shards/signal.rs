@@ -39,7 +39,7 @@ impl Signal {
             };
             tokio::select! {
                 biased;
-                () = Routine::mark(Some(Routine::Renewal), send) => {}
+                () = Routine::mark(Some(Routine::Renewal(ttl.get())), send) => {}
                 () = Routine::mark(Some(Routine::Poll), key.poll(&received)) => {}
             }
         }))?;

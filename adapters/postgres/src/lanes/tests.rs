@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, future::join_all, stream};
-use leasehold_coordination::{Locks, Node, TokioClock};
+use leasehold_coordination::{Leases, Locks, Node, TokioClock, Ttl};
 use leasehold_core::{
     Body, BoxStream, DeleteOptions, Entry, GetOptions, GetResult, ListOptions, Metadata, PutOptions, Result,
     StorageAdapter, Store, Version, async_trait,
@@ -175,6 +175,17 @@ async fn calls_of_the_program_have_the_pool_beside_polls() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn many_leases_with_a_short_ttl_stay_valid() {
+    let (_, store) = Client::connect(&Memory::new(), &TokioClock::new());
+    let leases = Leases::connect(store, node(0)).await.unwrap();
+    let acquire =
+        |number| leases.acquire(format!("lease-{number}")).ttl(Ttl::new(SECOND).unwrap()).into_future();
+    let held = join_all((0..30).map(acquire)).await;
+    sleep(60 * SECOND).await;
+    assert!(held.into_iter().all(|lease| lease.unwrap().is_valid()));
+}
+
+#[tokio::test(start_paused = true)]
 async fn busy_locks_have_the_pool() {
     let (_, store) = Client::connect(&Memory::new(), &TokioClock::new());
     let locks = Locks::connect(store, node(0)).await.unwrap();
@@ -200,6 +211,9 @@ async fn call_that_hangs_delays_only_its_lane_and_not_for_long() {
     };
     let _hanging_read = admit(Routine::Poll, Access::Read).await;
     assert_eq!(admit(Routine::Poll, Access::Read).await.1, MAX_POLL_WAIT);
-    let (_hanging_write, wait) = admit(Routine::Renewal, Access::Write).await;
-    assert_eq!((wait, admit(Routine::Renewal, Access::Write).await.1), (Duration::ZERO, MAX_RENEWAL_WAIT));
+    let (_hanging_write, wait) = admit(Routine::Renewal(30 * SECOND), Access::Write).await;
+    assert_eq!(
+        (wait, admit(Routine::Renewal(30 * SECOND), Access::Write).await.1),
+        (Duration::ZERO, MAX_RENEWAL_WAIT)
+    );
 }

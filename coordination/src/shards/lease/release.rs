@@ -56,7 +56,7 @@ impl ReleaseHandle for LeaseRelease {
         let revoked = self.balancer.upgrade().and_then(|balancer| balancer.park(self.shard, self.token));
         let Some(mut revoked) = revoked else { return self.release().await };
         if let Some(lease) = self.lease.take() {
-            Routine::mark(Some(Routine::Renewal), lease.release()).await?;
+            Routine::mark(Some(Routine::Renewal(lease.ttl().get())), lease.release()).await?;
         }
         tokio::select! {
             biased;
