@@ -95,7 +95,7 @@ impl Reserve {
         }
         // A new snapshot would stay unfinished, and new messages would take the whole reserve.
         if is_full(&result)
-            && (is_catalog || log::has_messages(key))
+            && (is_catalog || log::has_messages(key, value))
             && !shortens(root, encoding.key_path(key).as_str(), value)
         {
             return result;

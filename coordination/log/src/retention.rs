@@ -148,7 +148,14 @@ impl Retention {
 /// Removes the messages below `offset`, which is not after the end of the partition.
 pub(crate) async fn trim(partition: &Partition, offset: u64) -> Result<()> {
     check_deletion(partition).await?;
-    compact(partition, Goal::Remove(offset)).await?;
+    match compact(partition, Goal::Remove(offset)).await {
+        // The slot that has the offset needs a segment, for which the earlier ones make space.
+        Err(error) if error.kind() == ErrorKind::StorageFull => {
+            remove_below(partition, offset).await?;
+            compact(partition, Goal::Remove(offset)).await?;
+        }
+        result => result?,
+    }
     remove_below(partition, offset).await
 }
 

@@ -11,6 +11,8 @@ pub mod slot;
 #[cfg(feature = "checksums")]
 pub mod wire;
 
+use crate::KnownKey;
+
 /// The start of the keys of all logs in a namespace.
 pub const LOGS: &str = "_cluster/logs/";
 /// The start of the keys of all blocks in a block store.
@@ -45,10 +47,13 @@ pub fn slot_number(name: &str) -> Option<u64> {
     name.parse().ok().filter(|number| *number <= MAX_NUMBER)
 }
 
-/// Returns `true` if `key` can have messages: it is a slot, a segment or a block.
-pub fn has_messages(key: &str) -> bool {
-    use crate::KnownKey::{self, Segment, Slot};
-    matches!(KnownKey::of(key), Some((_, Slot(_) | Segment(_)))) || log_of_block(key).is_some()
+/// Returns `true` for a segment, a block, and a slot that is not known to close its partition.
+pub fn has_messages(key: &str, value: &[u8]) -> bool {
+    match KnownKey::of(key) {
+        Some((_, KnownKey::Slot(_))) => !value.starts_with(b"LHSL\x01\x02"),
+        Some((_, KnownKey::Segment(_))) => true,
+        _ => log_of_block(key).is_some(),
+    }
 }
 
 /// Returns the id of the log whose block has `key`, or `None` for any other key.

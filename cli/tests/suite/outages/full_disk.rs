@@ -92,3 +92,21 @@ fn maintain_applies_the_retention_on_a_full_disk() {
         workspace.run("head -c 1000000 /dev/zero | $LH put key -").expect(0);
     }
 }
+
+#[test]
+fn logs_are_trimmed_and_closed_on_a_disk_that_another_program_fills() {
+    let Some(disk) = Mounted::new("tmpfs", "size=4m") else { return };
+    let workspace = Workspace::new(&format!(
+        "echo \"store = '{0}'\" > stack.toml; $LH init
+        for log in jobs empty resized; do $LH log create $log; done
+        head -c 900000 /dev/urandom | base64 -w 12000 | $LH log append jobs; $LH maintain
+        seq 10 | $LH log append jobs
+        cat /dev/zero > {0}/.leasehold/filler || true",
+        disk.path().display()
+    ));
+    workspace.run("$LH log delete empty --force; $LH log resize resized 2").expect(0);
+    workspace
+        .run("$LH log trim jobs --before 105 --force; head -c 500000 /dev/zero | $LH put key -")
+        .expect(0);
+    assert_eq!(workspace.run("$LH log read jobs").expect(0).stdout, "6\n7\n8\n9\n10\n");
+}

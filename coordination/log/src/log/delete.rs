@@ -84,7 +84,7 @@ impl Log {
 /// Closes a partition, and deletes all slots except fences and void slots.
 async fn remove_slots(partition: &Partition, all: &[Partition]) -> Result<()> {
     match fence::close(partition).await {
-        // The fence needs the space of the messages.
+        // Below a layer that encodes it, a directory cannot tell the fence from a message.
         Err(error) if error.kind() == ErrorKind::StorageFull => {
             for other in all {
                 // A damaged partition is emptied in its turn.
