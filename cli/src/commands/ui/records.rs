@@ -63,6 +63,8 @@ struct State {
 struct Record {
     /// `None` if the key did not exist.
     value: Option<(Metadata, Bytes)>,
+    /// The part of the value that was read, such as the index of a segment.
+    range: ByteRange,
     /// The time at which the record had the age in its metadata, or was first seen.
     seen: Duration,
     /// Whether the record can be much older than its age.
@@ -117,17 +119,22 @@ impl RecordCache {
         self.state().records.remove(key);
     }
 
-    async fn read(&self, inner: &dyn StorageAdapter, key: &Key) -> Result<Option<(Metadata, Bytes)>> {
+    async fn read(
+        &self,
+        inner: &dyn StorageAdapter,
+        key: &Key,
+        range: ByteRange,
+    ) -> Result<Option<(Metadata, Bytes)>> {
         // Otherwise no time limit could end a reader that retries its reads.
         tokio::task::coop::consume_budget().await;
-        if let Some(value) = self.state().unchanged(key) {
+        if let Some(value) = self.state().unchanged(key, range) {
             return Ok(value);
         }
-        let value = match inner.get(key, GetOptions::default()).await?.found() {
+        let value = match inner.get(key, GetOptions::default().range(range)).await?.found() {
             Some(object) => Some((object.metadata.clone(), object.bytes().await?)),
             None => None,
         };
-        Ok(self.state().insert(key, value))
+        Ok(self.state().insert(key, range, value))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -139,18 +146,25 @@ impl State {
     /// Returns the result of the last read of `key`, if a list confirms it.
     ///
     /// A list alone does not show that a key is missing: a later record can refer to a new key.
-    fn unchanged(&mut self, key: &Key) -> Option<Option<(Metadata, Bytes)>> {
+    fn unchanged(&mut self, key: &Key, range: ByteRange) -> Option<Option<(Metadata, Bytes)>> {
         let listed = self.listings.iter().find_map(|listing| listing.version(key))?;
-        let record = self.records.get_mut(key).filter(|record| record.version() == listed)?;
+        let record =
+            self.records.get_mut(key).filter(|record| record.version() == listed && record.range == range)?;
         record.used = self.update;
         Some(record.value_at(self.started))
     }
 
     /// Keeps the result of a read, and returns it with an age.
-    fn insert(&mut self, key: &Key, value: Option<(Metadata, Bytes)>) -> Option<(Metadata, Bytes)> {
+    fn insert(
+        &mut self,
+        key: &Key,
+        range: ByteRange,
+        value: Option<(Metadata, Bytes)>,
+    ) -> Option<(Metadata, Bytes)> {
         let lacks_age = value.as_ref().is_some_and(|(metadata, _)| metadata.age.is_none());
         let has_unknown_age = lacks_age && self.follows_pause;
-        let mut record = Record { value, seen: SystemClock.boottime(), has_unknown_age, used: self.update };
+        let mut record =
+            Record { value, range, seen: SystemClock.boottime(), has_unknown_age, used: self.update };
         if let Some(old) = self.records.remove(key)
             && lacks_age
             && old.version() == record.version()
@@ -180,20 +194,18 @@ impl Record {
 #[async_trait]
 impl Middleware for RecordCache {
     async fn head(&self, inner: &dyn StorageAdapter, key: &Key) -> Result<Option<Metadata>> {
-        Ok(self.read(inner, key).await?.map(|(metadata, _)| metadata))
+        Ok(self.read(inner, key, ByteRange::Full).await?.map(|(metadata, _)| metadata))
     }
 
     async fn get(&self, inner: &dyn StorageAdapter, key: &Key, options: GetOptions) -> Result<GetResult> {
-        if options.range != ByteRange::Full {
-            return inner.get(key, options).await;
-        }
-        Ok(match self.read(inner, key).await? {
+        Ok(match self.read(inner, key, options.range).await? {
             None => GetResult::NotFound,
             Some((metadata, _)) if options.if_none_match.as_ref() == Some(&metadata.version) => {
                 GetResult::NotModified
             }
             Some((metadata, bytes)) => {
-                GetResult::Found(Object::new(metadata, 0..bytes.len() as u64, bytes.into()))
+                let range = options.range.resolve(metadata.size)?;
+                GetResult::Found(Object::new(metadata, range, bytes.into()))
             }
         })
     }

@@ -49,6 +49,17 @@ async fn record_is_read_once_for_each_change() {
 }
 
 #[tokio::test]
+async fn range_is_read_once_and_serves_no_other_range() {
+    let (store, reads, cache) = setup();
+    store.put("_locks/a", "abc").await.unwrap();
+    for (range, expected) in [(0..1, "a"), (0..1, "a"), (1..3, "bc")] {
+        let object = cache.update(&store, LONG, LONG).await.get("_locks/a").range(range).await.unwrap();
+        assert_eq!(object.unwrap().text().await.unwrap(), expected);
+    }
+    assert_eq!(reads.0.load(Ordering::Relaxed), 2);
+}
+
+#[tokio::test]
 async fn key_created_after_the_list_is_found() {
     let (store, _, cache) = setup();
     let cached = cache.update(&store, LONG, LONG).await;
