@@ -11,7 +11,7 @@ use std::{
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt};
 use leasehold::{
-    Capability, Error, ErrorKind, Key, Object, OmittedNames, Stack, Store,
+    Capability, Entry, Error, ErrorKind, Key, Object, OmittedNames, Stack, Store,
     log::backup::LogKey,
     safety::{Frame, InternalFolder},
 };
@@ -23,7 +23,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::{
     partial_file,
-    transfer::{EXCLUDE_HELP, TransferArgs, Transferred, is_equal},
+    transfer::{EXCLUDE_HELP, TransferArgs, Transferred, has_etag, is_equal, lists_etags},
 };
 use crate::{exit::CliError, operation::context, output, store};
 
@@ -67,20 +67,20 @@ impl ExportArgs {
             omits_logs |= !is_exported && LogKey::parse(key).is_some();
             is_exported
         };
-        let keys = store.list(prefix).all().count_omitted(&omitted).stream().map_ok(|entry| entry.key);
-        let paths = keys.try_filter(|key| ready(is_exported(key))).map_ok(|key| {
-            let file = files.add(&key[prefix.len()..]);
-            (key, file)
+        let entries = store.list(prefix).all().count_omitted(&omitted).stream();
+        let paths = entries.try_filter(|entry| ready(is_exported(&entry.key))).map_ok(|entry| {
+            let file = files.add(&entry.key[prefix.len()..]);
+            (entry, file)
         });
         let copies = paths.map(async |listed| match listed? {
-            (key, Err(reason)) => match is_folder_marker(&store, &key).await {
+            (Entry { key, .. }, Err(reason)) => match is_folder_marker(&store, &key).await {
                 Ok(true) => Ok(Transferred::Ignored),
                 Ok(false) => Ok(Transferred::skipped(key, reason)),
                 Err(error) => Transferred::skipped_by(&key, error),
             },
-            (key, Ok(file)) => {
-                let copy = async || self.copy(&store, &key, &file, &encoded).await;
-                Transferred::with_retries(&key, copy(), &copy).await
+            (entry, Ok(file)) => {
+                let copy = async || self.copy(&store, &entry, &file, &encoded).await;
+                Transferred::with_retries(&entry.key, copy(), &copy).await
             }
         });
         let mut totals = self.transfer.copy_all(copies).await?;
@@ -148,7 +148,7 @@ impl ExportArgs {
     async fn copy(
         &self,
         store: &Store,
-        key: &Key,
+        Entry { key, metadata: listed, .. }: &Entry,
         file: &NewFile,
         encoded: &OnceLock<(Key, Frame)>,
     ) -> leasehold::Result<Transferred> {
@@ -167,7 +167,10 @@ impl ExportArgs {
         };
         let is_replaced = replaced.is_some();
         let deleted = || Error::conflict("the key was deleted meanwhile");
-        if is_replaced && is_equal(&path, store.get(key).await?.ok_or_else(deleted)?).await? {
+        if is_replaced
+            && (lists_etags(store) && has_etag(&path, listed.clone()).await
+                || is_equal(&path, store.get(key).await?.ok_or_else(deleted)?).await?)
+        {
             return Ok(Transferred::Unchanged);
         }
         if is_replaced && !self.transfer.replace {

@@ -25,7 +25,7 @@ use self::listed::Listed;
 use super::{
     internal_keys::ForceArg,
     partial_file,
-    transfer::{EXCLUDE_HELP, TransferArgs, Transferred, is_equal},
+    transfer::{EXCLUDE_HELP, TransferArgs, Transferred, has_etag, is_equal},
 };
 use crate::{exit::CliError, operation::context, output};
 
@@ -157,7 +157,7 @@ impl ImportArgs {
         let compared = async {
             match listed {
                 Listed::Missing => return Ok(None),
-                Listed::Found(value) if listed::has_etag(path, value.clone()).await => return Ok(Some(true)),
+                Listed::Found(value) if has_etag(path, value.clone()).await => return Ok(Some(true)),
                 Listed::Found(_) | Listed::Unknown => {}
             }
             let Some(object) = store.get(key).latest().await? else { return Ok(None) };

@@ -1,5 +1,6 @@
 //! What `import` and `export` share: their options, their report, and the comparison of contents.
 
+mod etag;
 mod exclude;
 
 use std::{
@@ -23,7 +24,10 @@ use serde_json::json;
 use tokio::{fs::File, io::AsyncReadExt};
 
 use self::exclude::Exclude;
-pub(super) use self::exclude::HELP as EXCLUDE_HELP;
+pub(super) use self::{
+    etag::{has_etag, lists_etags},
+    exclude::HELP as EXCLUDE_HELP,
+};
 use crate::{
     exit::{CliError, EXIT_NEGATIVE},
     outage::Deadline,

@@ -116,6 +116,30 @@ fn repeated_import_downloads_only_changed_files() {
 }
 
 #[test]
+fn repeated_export_downloads_only_changed_values() {
+    let (bucket, directory) = (Bucket::start(), tempfile::tempdir().unwrap());
+    let put = |key: &str, value: &str| run(&mut bucket.command(&["put", key, value])).expect(0);
+    let export = || {
+        bucket.proxy.clear_requests();
+        run(&mut bucket.command(&["export", directory.path().to_str().unwrap(), "--replace"])).expect(0);
+        let is_read = |key: &&str| bucket.proxy.requests().iter().any(|it| it.path.ends_with(key));
+        Vec::from_iter(["same", "changed", "edited"].into_iter().filter(is_read))
+    };
+    for key in ["same", "changed", "edited"] {
+        put(key, "old");
+    }
+    assert_eq!(export().len(), 3);
+    assert!(export().is_empty());
+    put("changed", "new");
+    fs::write(directory.path().join("edited"), "new").unwrap();
+    assert_eq!(export(), ["changed", "edited"]);
+    assert_eq!(
+        ["changed", "edited"].map(|it| fs::read(directory.path().join(it)).unwrap()),
+        [b"new", b"old"]
+    );
+}
+
+#[test]
 fn import_replaces_a_value_with_large_foreign_metadata() {
     let (bucket, directory) = (Bucket::start(), tempfile::tempdir().unwrap());
     fs::write(directory.path().join("k"), "new").unwrap();
