@@ -4,13 +4,17 @@ use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::{
     future::{Either, select},
-    stream::StreamExt,
+    stream::{StreamExt, TryStreamExt},
 };
 use leasehold_core::{Body, Clock};
 use parking_lot::Mutex;
 
 /// The longest time for which a flush waits for a replica that makes no progress.
 pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
+/// The bytes in a second of the slowest link for which a flush waits.
+const SLOW_RATE: u64 = 128 << 10;
+/// The most that an adapter reads ahead of what it has sent, in bytes.
+const MAX_UNSENT_BYTES: u64 = 64 << 20;
 
 /// The progress of the copying to one replica. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -22,12 +26,36 @@ struct State {
     deadline: Duration,
     /// Whether a flush has timed out since the last write and the last progress.
     is_stalled: bool,
+    /// The bytes that the puts in flight have read. An adapter does not report what it has sent.
+    in_flight: u64,
+}
+
+impl State {
+    /// Returns the deadline, with the time that the puts in flight can still need.
+    fn deadline(&self) -> Duration {
+        self.deadline + Duration::from_secs(self.in_flight.min(MAX_UNSENT_BYTES) / SLOW_RATE)
+    }
+}
+
+/// A put in flight. Dropping it ends the time that its bytes have added.
+pub(super) struct Upload {
+    activity: Activity,
+    /// `None` after the drop, because the body can outlive the put.
+    bytes: Arc<Mutex<Option<u64>>>,
+}
+
+impl Drop for Upload {
+    fn drop(&mut self) {
+        let bytes = self.bytes.lock().take();
+        self.activity.0.lock().in_flight -= bytes.unwrap_or(0);
+    }
 }
 
 impl Activity {
     /// Records that the replica has received a key or a part of a value.
     pub(crate) fn advance(&self, now: Duration) {
-        *self.0.lock() = State { deadline: now + FLUSH_TIMEOUT, is_stalled: false };
+        let mut state = self.0.lock();
+        (state.deadline, state.is_stalled) = (now + FLUSH_TIMEOUT, false);
     }
 
     /// Records a write, for which the next flush waits even if the last one has timed out.
@@ -35,22 +63,33 @@ impl Activity {
         self.0.lock().is_stalled = false;
     }
 
-    /// Returns `true` if the last progress is less than [`FLUSH_TIMEOUT`] ago.
+    /// Returns `true` if the replica can still be making progress.
     pub(crate) fn is_recent(&self, now: Duration) -> bool {
-        now < self.0.lock().deadline
+        now < self.0.lock().deadline()
     }
 
-    /// Makes each chunk of `body` count as progress.
-    pub(super) fn observe(&self, body: Body, clock: &Arc<dyn Clock>) -> Body {
-        let size = body.size();
-        body.try_into_bytes().map_or_else(
-            |body| {
-                let (activity, clock) = (self.clone(), clock.clone());
-                let chunks = body.into_stream().inspect(move |_| activity.advance(clock.monotonic()));
-                Body::from_stream(chunks.boxed(), size)
-            },
-            Body::from_bytes,
-        )
+    /// Makes each chunk of `body` count as progress, and allows time to send it.
+    pub(super) fn observe(&self, body: Body, clock: &Arc<dyn Clock>) -> (Body, Upload) {
+        let upload = Upload { activity: self.clone(), bytes: Arc::new(Mutex::new(Some(0))) };
+        let (activity, clock, read, size) = (self.clone(), clock.clone(), upload.bytes.clone(), body.size());
+        let add = move |bytes: usize| {
+            if let Some(read) = &mut *read.lock() {
+                *read += bytes as u64;
+                activity.0.lock().in_flight += bytes as u64;
+                activity.advance(clock.monotonic());
+            }
+        };
+        let body = match body.try_into_bytes() {
+            Ok(bytes) if (bytes.len() as u64) < SLOW_RATE => bytes.into(),
+            Ok(bytes) => {
+                add(bytes.len());
+                bytes.into()
+            }
+            Err(body) => {
+                Body::from_stream(body.into_stream().inspect_ok(move |it| add(it.len())).boxed(), size)
+            }
+        };
+        (body, upload)
     }
 
     /// Runs the `work` of a flush. Returns `false` if it was dropped for a lack of progress.
@@ -77,7 +116,7 @@ impl Activity {
             if let Either::Left(_) = select(&mut work, clock.sleep(pause)).await {
                 return true;
             }
-            pause = self.0.lock().deadline.saturating_sub(clock.monotonic());
+            pause = self.0.lock().deadline().saturating_sub(clock.monotonic());
             if pause.is_zero() {
                 return false;
             }

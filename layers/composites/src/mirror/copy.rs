@@ -352,11 +352,13 @@ impl Replica {
                 Box::pin(self.link.check_age()).await.inspect_err(|_| self.gate.close())?;
             }
         }
+        let _upload;
         let (effect, body, attributes) = match home {
             Some(home) => {
                 let read_time = read_time.filter(|_| home.metadata.modified.is_none());
                 let attributes = copy_attributes(home.metadata, &self.attributes)?;
-                let body = self.due.activity.observe(home.body, &self.environment.clock);
+                let body;
+                (body, _upload) = self.due.activity.observe(home.body, &self.environment.clock);
                 (Copied::Written { is_kept }, body, with_read_time(attributes, read_time, &self.attributes)?)
             }
             // A new tombstone is needed even if the key has one or does not exist: it changes the

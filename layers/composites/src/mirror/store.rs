@@ -144,7 +144,8 @@ impl MirrorStore {
         join_all(self.replicas.iter().map(|replica| replica.status())).await
     }
 
-    /// Returns `true` if this process has copied to a replica in the last 5 s, or has begun to.
+    /// Returns `true` if this process has copied to a replica in the last 5 s, or can still be
+    /// sending.
     ///
     /// A [flush](Store::flush) continues to wait for the replicas then.
     pub fn is_copying(&self) -> bool {

@@ -10,7 +10,7 @@ use futures_util::{
 use leasehold_conformance::ContentVersions;
 use leasehold_core::{
     Body, BoxStream, Bytes, Capabilities, Capability, Clock, Entry, Environment, GetOptions, GetResult, Key,
-    ListOptions, Metadata, Result, StorageAdapter, Store, SystemClock, async_trait,
+    ListOptions, Metadata, PutOptions, Result, StorageAdapter, Store, SystemClock, Version, async_trait,
 };
 use leasehold_layers::{Batch, FaultInjection, Metrics, OperationKind};
 use leasehold_memory::Memory;
@@ -302,4 +302,33 @@ async fn slow_bucket_of_a_route_delays_no_batch_of_its_database() {
     let times = join_all((0..100).flat_map(|it| [format!("{it}"), format!("db/{it}")]).map(write)).await;
     assert!(times.iter().skip(1).step_by(2).all(|time| *time <= 2 * LATENCY), "{times:?}");
     assert!(calls.snapshot().since(&before).total() < 10, "the database has no group commit");
+}
+
+/// A replica behind a link of 8 Mbit/s, whose adapter reads each value before it sends it.
+struct SlowLink(Store);
+
+#[async_trait]
+impl Hooks for SlowLink {
+    fn inner(&self) -> &dyn StorageAdapter {
+        &**self.0.adapter()
+    }
+
+    async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
+        let bytes = body.bytes().await?;
+        sleep(if key.as_str() == "lost" { SILENT } else { Duration::from_micros(bytes.len() as u64) }).await;
+        self.inner().put(key, bytes.into(), options).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn flush_waits_while_an_upload_can_be_making_progress() {
+    let copy = bucket();
+    let mirror = open(&bucket(), &Store::new(Hooked(SlowLink(copy.clone())))).await;
+    let write = async |key: &str, bytes: usize| {
+        mirror.store().put(key, vec![7; bytes]).await.unwrap();
+        time(mirror.store().flush()).await
+    };
+    assert!(write("large", 12_000_000).await < 13 * SECOND);
+    assert_eq!(copy.head("large").await.unwrap().unwrap().size, 12_000_000);
+    assert!(write("lost", 1 << 20).await < 14 * SECOND);
 }
