@@ -10,7 +10,6 @@ mod commit;
 mod header;
 mod list;
 mod put;
-mod queue;
 mod read_limit;
 mod record;
 mod restore;

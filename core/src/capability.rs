@@ -97,6 +97,7 @@ pub struct Capabilities {
     limits: Limits,
     is_volatile: bool,
     has_single_puts: bool,
+    adds_by_swap: bool,
     encoding: Encoding,
     inode: Inode,
     /// The layer that removed each capability, by the number of the capability.
@@ -139,6 +140,7 @@ impl Capabilities {
             limits,
             is_volatile: false,
             has_single_puts: false,
+            adds_by_swap: false,
             encoding: Encoding::PLAIN,
             inode: NO_INODE,
             removed_by: [None; Capability::ALL.len()],
@@ -178,6 +180,19 @@ impl Capabilities {
     /// Returns `true` if the store [sends each put alone](Self::with_single_puts), as buckets do.
     pub const fn has_single_puts(&self) -> bool {
         self.has_single_puts
+    }
+
+    /// Declares that an increment is a read and a conditional write, as in each bucket.
+    ///
+    /// Concurrent increments of one key then share these requests, instead of racing.
+    #[must_use]
+    pub const fn with_adding_by_swap(self) -> Self {
+        Self { adds_by_swap: true, ..self }
+    }
+
+    /// Returns `true` if the store has [declared that](Self::with_adding_by_swap).
+    pub const fn adds_by_swap(&self) -> bool {
+        self.adds_by_swap
     }
 
     /// Returns the kind of a store that has these capabilities for all its keys.
@@ -227,6 +242,7 @@ impl Capabilities {
             limits: self.limits.min(other.limits),
             is_volatile: self.is_volatile || other.is_volatile,
             has_single_puts: self.has_single_puts && other.has_single_puts,
+            adds_by_swap: self.adds_by_swap || other.adds_by_swap,
             encoding: self.encoding.beside(other.encoding),
             inode: NO_INODE,
             removed_by: array::from_fn(|number| self.removed_by[number].or(other.removed_by[number])),

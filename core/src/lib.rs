@@ -71,6 +71,8 @@ mod transaction;
 #[doc(hidden)]
 pub mod transfer;
 #[doc(hidden)]
+pub mod turns;
+#[doc(hidden)]
 pub mod versioned;
 mod watch;
 mod watch_registry;

@@ -2,6 +2,7 @@
 
 mod batch;
 mod delimited_list;
+mod hot_key;
 mod moment;
 mod request;
 mod transaction;
@@ -16,8 +17,8 @@ pub use request::{ConditionalGet, Delete, Get, List, Put};
 pub use update::{Change, Value};
 
 use crate::{
-    Capabilities, Capability, Clock, Environment, Error, ErrorKind, IntoBody, IntoKey, Json, Layer, Limits,
-    MAX_KEY_BYTES, Metadata, Namespace, Prefix, Result, StorageAdapter,
+    Backend, Capabilities, Capability, Clock, Environment, Error, ErrorKind, IntoBody, IntoKey, Json, Layer,
+    Limits, MAX_KEY_BYTES, Metadata, Namespace, Prefix, Result, StorageAdapter, turns::Turns,
 };
 
 /// A key-value store with compare-and-swap, on any adapter.
@@ -65,6 +66,8 @@ pub struct Store {
     environment: Environment,
     open_moment: Option<moment::OpenMoment>,
     namespaces: Option<Arc<Namespaces>>,
+    /// Clones and namespaces share them. A layer can change values, so it starts new ones.
+    turns: Arc<Turns<hot_key::HotKey>>,
 }
 
 /// The namespaces that [`Store::namespace`] has added.
@@ -83,7 +86,13 @@ impl Store {
 
     /// Creates a store that uses a shared adapter.
     pub fn from_adapter(adapter: Arc<dyn StorageAdapter>) -> Self {
-        Self { adapter, environment: Environment::default(), open_moment: None, namespaces: None }
+        Self {
+            adapter,
+            environment: Environment::default(),
+            open_moment: None,
+            namespaces: None,
+            turns: Arc::default(),
+        }
     }
 
     /// Replaces the clock and the random number generator, for tests and simulations.
@@ -112,7 +121,7 @@ impl Store {
             .namespaces
             .map(|it| Arc::new(Namespaces { prefix: it.prefix.clone(), base: adapter.clone() }));
         // The layer can be used only once, so a view of one moment would lack it.
-        Self { adapter, open_moment: None, namespaces, ..self }
+        Self { adapter, open_moment: None, namespaces, turns: Arc::default(), ..self }
     }
 
     /// Returns a store for the keys under `name`.
@@ -129,7 +138,11 @@ impl Store {
             Some(Arc::new(Namespaces { prefix: format!("{prefix}{name}/"), base: base.clone() }));
         let namespace = Namespace::new(name)?;
         let store = Self { namespaces: None, ..self.clone() };
-        Ok(Self { namespaces, ..store.wrap(move |store| store.layer(namespace.clone())) })
+        Ok(Self {
+            namespaces,
+            turns: self.turns.clone(),
+            ..store.wrap(move |store| store.layer(namespace.clone()))
+        })
     }
 
     /// Returns the adapter below the outermost namespaces, and the prefix of all namespaces.
@@ -280,8 +293,16 @@ impl Store {
     ///   sum does not fit into 64 bits. Nothing was changed.
     /// - The error of the adapter. If [`is_indeterminate`](crate::Error::is_indeterminate) returns
     ///   `true`, `delta` may have been added.
+    ///
+    /// # Cost
+    /// One request, or a read and a conditional write on a store that cannot add. There, concurrent
+    /// increments of one sign through this store, its clones and its namespaces share these two.
     pub async fn increment(&self, key: impl IntoKey + Send, delta: i64) -> Result<i64> {
-        self.adapter.increment(&key.into_key()?, delta).await
+        let key = key.into_key()?;
+        match self.adapter.capabilities().adds_by_swap() || self.adapter.backend_of(&key) == Backend::Bucket {
+            true => Box::pin(self.increment_in_turn(&key, delta)).await,
+            false => self.adapter.increment(&key, delta).await,
+        }
     }
 
     /// Waits until all previously acknowledged writes are stored.

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use futures_util::{TryStreamExt, future::try_join_all};
+use futures_util::{
+    TryStreamExt,
+    future::{join_all, try_join_all},
+};
 use leasehold::{
-    Store,
+    Change, Store,
     layers::{Batch, Cache, Compress, Limit, Mirror, Retry, Route, Timeout, Trace, mirror::MirrorStore},
     log::{Log, Message},
     snapshots::SnapshotRepository,
@@ -70,6 +73,26 @@ pub(crate) async fn batch_in_route() -> Cost {
 async fn put_through_batch(store: Store) {
     let batch = Batch::group_commit().with_environment(store.environment().clone());
     put_at_once(&store.layer(batch), 1024).await;
+}
+
+/// Lets each of 64 tasks make ten calls.
+async fn on_hot_key(call: impl AsyncFn(&Store)) -> Cost {
+    let (store, meter) = single(Kind::Bucket);
+    let task = async |_| {
+        for _ in 0..10 {
+            call(&store).await;
+        }
+    };
+    meter.measure(async { drop(join_all((0..64).map(task)).await) }).await
+}
+
+pub(crate) async fn hot_counter() -> Cost {
+    on_hot_key(async |store| _ = store.increment("hot", 1).await.unwrap()).await
+}
+
+pub(crate) async fn hot_value() -> Cost {
+    let add = |old: Option<u32>| Change::Put(old.unwrap_or(0) + 1);
+    on_hot_key(async |store| _ = store.update_json("hot", add).await.unwrap()).await
 }
 
 pub(crate) async fn appends() -> Cost {

@@ -48,6 +48,8 @@ fn measure() -> Table {
         ("1,024 puts through Batch, database", paused(data::batch(Database))),
         ("1,024 puts through Batch, database in a route with a bucket", paused(data::batch_in_route())),
         ("1,000 appends to a log, bucket", paused(data::appends())),
+        ("640 increments of one key by 64 tasks, bucket", paused(data::hot_counter())),
+        ("640 updates of one key by 64 tasks, bucket", paused(data::hot_value())),
         ("a reader of 64 MiB at 1 MiB/s, bucket", paused(data::slow_reader())),
         ("a list of 2,500 keys, S3", real_time(data::list())),
         ("a list of 200 folders of 300 keys, S3", real_time(data::folders())),

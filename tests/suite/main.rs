@@ -7,6 +7,7 @@ mod coordination;
 mod examples;
 mod frame_guard;
 mod histories;
+mod hot_key;
 mod layers;
 mod list_levels;
 mod members;

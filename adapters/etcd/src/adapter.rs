@@ -30,6 +30,7 @@ impl StorageAdapter for Etcd {
             .with(Capability::ExactListSizes)
             .with(Capability::Watch)
             .with(Capability::AllKeys)
+            .with_adding_by_swap()
     }
 
     /// Reads the whole value, because etcd has no request for its size.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::TryStreamExt;
-use leasehold::{Backoff, Bytes, Change, Error, Result, coordination::FencedStore};
+use leasehold::{Backoff, Bytes, Change, Error, Key, Result, coordination::FencedStore};
 use pyo3::prelude::*;
 
 use crate::{
@@ -122,19 +122,30 @@ impl Target {
     }
 
     /// The closure of the library's `update` cannot wait for Python without blocking a thread of
-    /// the runtime. So `function` runs between a read and a compare-and-swap.
+    /// the runtime. So `function` runs between the steps of an update.
     async fn update(self, key: String, function: Function) -> Result<(), Failure> {
+        // Returns `None` if there is nothing to write.
+        let decide = async |old: &Option<Bytes>| -> Result<_, Failure> {
+            let new = function.call(Argument::Value(self.checked(&key, old.clone()).await?)).await?;
+            Ok(new.filter(|new| Some(new) != old.as_ref()))
+        };
+        let Some(store) = &self.fenced else {
+            let mut update = self.connection.store().await?.start_update(Key::new(&key)?);
+            while let Some(new) = decide(&update.read().await?).await?
+                && !update.write(Some(new)).await?
+            {}
+            return Ok(());
+        };
         let backoff = Backoff::default();
         for attempt in 0..backoff.max_attempts {
-            let old = with_store!(self, |store| store.update(&key, |_| Change::Keep).await?);
-            let new = function.call(Argument::Value(self.checked(&key, old.clone()).await?)).await?;
-            let Some(new) = new.filter(|new| Some(new) != old.as_ref()) else { return Ok(()) };
+            let old = store.update(&key, |_| Change::Keep).await?;
+            let Some(new) = decide(&old).await? else { return Ok(()) };
             let mut is_expected = false;
             let replace = |current| {
                 is_expected = current == old;
                 if is_expected { Change::Put(new.clone()) } else { Change::Keep }
             };
-            with_store!(self, |store| store.update(&key, replace).await?);
+            store.update(&key, replace).await?;
             if is_expected {
                 return Ok(());
             }

@@ -52,6 +52,28 @@ def test_update_after_another_write_runs_again(store: Store) -> None:
     assert store.update("key", append) == store.get("key") == b"other!"
 
 
+def test_update_inside_an_update_of_its_key_ends(store: Store) -> None:
+    def append(old: bytes | None) -> bytes:
+        if old is None:
+            store.update("key", lambda _: b"inner")
+        return (old or b"") + b"!"
+
+    assert store.update("key", append) == b"inner!"
+
+
+def test_updates_of_threads_take_turns(store: Store) -> None:
+    runs: list[bytes | None] = []
+
+    def append(old: bytes | None) -> bytes:
+        runs.append(old)
+        return (old or b"") + b"."
+
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(lambda _: store.update("key", append), range(64)))
+    # A thread that the machine stops for a second loses its turn.
+    assert 64 <= len(runs) < 80
+
+
 def test_update_from_threads_loses_nothing(store: Store) -> None:
     with ThreadPoolExecutor(8) as pool:
         list(pool.map(lambda _: store.update("key", lambda old: (old or b"") + b"."), range(64)))

@@ -8,13 +8,14 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use leasehold_core::{Bytes, Capability, Change, Error, ErrorKind, IntoKey, Key, Result, Store, Version};
+use leasehold_core::{
+    Bytes, Capability, Change, Error, ErrorKind, IntoKey, Key, Result, Store, Version, turns::Turns,
+};
 use parking_lot::Mutex;
 
 use super::{
     cell::{Cells, OwnedCells},
     header::Header,
-    queue::WriteQueues,
     read_limit::ReadLimit,
 };
 use crate::{Token, call::read_with_timeout, lease::validity::Validity};
@@ -82,7 +83,7 @@ pub struct FencedStore {
     /// `None` disables the local expiry check.
     pub(super) validity: Option<Arc<Validity>>,
     pub(super) sealed: VersionCache,
-    pub(super) queues: Arc<WriteQueues>,
+    pub(super) queues: Arc<Turns>,
     pub(super) cells: Cells,
     /// `None` if cells can have any name.
     pub(super) placement: Option<Arc<Placement>>,
@@ -239,7 +240,11 @@ impl FencedStore {
     }
 
     pub(super) async fn in_turn<T>(&self, key: &Key, write: BoxFuture<'_, T>) -> T {
-        self.queues.in_turn(&*self.store.environment().clock, self.path(key), write).await
+        // The store refuses a key that is too long.
+        let Ok(path) = Key::from_stored(self.path(key)) else { return write.await };
+        let mut place = self.queues.enter(path);
+        place.take_turn(&*self.store.environment().clock).await;
+        place.run(write).await
     }
 
     /// Reads the value, passes it to `decide`, and writes the result. Starts over if the record has

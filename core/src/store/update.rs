@@ -1,8 +1,11 @@
 //! Compare-and-swap, and updates that read, change and conditionally write a value.
 
+use std::{fmt, pin::pin};
+
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
+use super::hot_key::{Caller, share_outage};
 use crate::{
     Backoff, Body, DeleteOptions, Error, GetOptions, IntoKey, Json, Key, Metadata, Precondition, PutOptions,
     Result, Store, trim_counter,
@@ -118,7 +121,8 @@ impl Store {
             is_expected = current == expected;
             is_expected.then(|| new.clone().map_or(Change::Delete, Change::Put))
         };
-        self.run_update(key.into_key()?, &mut replace).await?;
+        // A swap that fails then waits for no other call.
+        self.run_update(key.into_key()?, true, &mut replace).await?;
         Ok(is_expected)
     }
 
@@ -160,13 +164,15 @@ impl Store {
     /// again.
     ///
     /// # Cost
-    /// One read and one conditional write for each attempt.
+    /// One read and one conditional write for each attempt. The updates of a key through this
+    /// store, its clones and its namespaces take turns, so that they need one attempt. One that is
+    /// not polled, or whose `change` still runs, delays the others by at most two seconds.
     pub async fn update(
         &self,
         key: impl IntoKey + Send,
         mut change: impl FnMut(Option<Bytes>) -> Change + Send,
     ) -> Result<Option<Bytes>> {
-        self.run_update(key.into_key()?, &mut |current| Some(change(current))).await
+        self.run_update(key.into_key()?, false, &mut |current| Some(change(current))).await
     }
 
     /// Works like [`update`](Store::update), with a `change` that can fail with the caller's own
@@ -196,7 +202,7 @@ impl Store {
     ) -> Result<Option<Bytes>, E> {
         let mut failure = None;
         let mut decide = |current| change(current).map_err(|error| failure = Some(error)).ok();
-        let stored = self.run_update(key.into_key()?, &mut decide).await;
+        let stored = self.run_update(key.into_key()?, false, &mut decide).await;
         failure.map_or(Ok(stored?), Err)
     }
 
@@ -235,31 +241,34 @@ impl Store {
         Ok(stored.map(parse).transpose()?)
     }
 
+    /// Starts an update whose steps the caller performs, for a `change` that must wait.
+    #[doc(hidden)]
+    pub fn start_update(&self, key: Key) -> Update<'_> {
+        Update { caller: self.caller(&key), store: self, key, metadata: None, attempt: 0, reads_first: false }
+    }
+
     /// Runs an update. `change` returns `None` to stop without a write.
     async fn run_update(
         &self,
         key: Key,
+        reads_first: bool,
         change: &mut (dyn FnMut(Option<Bytes>) -> Option<Change> + Send),
     ) -> Result<Option<Bytes>> {
-        let backoff = Backoff::default();
-        for attempt in 0..backoff.max_attempts {
-            let (current, metadata) = self.read(&key).await?;
+        let mut update = Update { reads_first, ..self.start_update(key) };
+        loop {
+            let current = update.read().await?;
             let new = match change(current.clone()) {
                 None | Some(Change::Keep) => return Ok(current),
                 Some(Change::Put(value)) => Some(value),
                 Some(Change::Delete) => None,
             };
-            match self.replace(&key, metadata, new.clone()).await {
-                Ok(()) => return Ok(new),
-                Err(error) if error.is_lost_race() => {}
-                Err(error) => return Err(error),
+            if update.write(new.clone()).await? {
+                return Ok(new);
             }
-            backoff.wait(attempt, self.environment()).await;
         }
-        Err(backoff.exhausted().with_context("update", &key))
     }
 
-    async fn read(&self, key: &Key) -> Result<(Option<Bytes>, Option<Metadata>)> {
+    async fn read(&self, key: &Key) -> Result<Stored> {
         match self.adapter().get(key, GetOptions::default().latest()).await?.found() {
             None => Ok((None, None)),
             Some(object) => {
@@ -282,5 +291,85 @@ impl Store {
             }
         };
         self.adapter().put(key, Body::from(bytes), options).await.map(drop)
+    }
+}
+
+/// A value with its metadata. Both are `None` if the key does not exist.
+pub(super) type Stored = (Option<Bytes>, Option<Metadata>);
+
+/// The attempts of one update. Each is a [`read`](Self::read) and a [`write`](Self::write).
+#[must_use]
+pub struct Update<'a> {
+    store: &'a Store,
+    key: Key,
+    caller: Option<Caller>,
+    /// That of the last read.
+    metadata: Option<Metadata>,
+    attempt: u32,
+    /// Whether the call takes its turn only when it is about to write.
+    reads_first: bool,
+}
+
+impl Update<'_> {
+    /// Waits for the turn of this update, and returns the latest value.
+    ///
+    /// # Errors
+    /// Those of [`Store::get`].
+    pub async fn read(&mut self) -> Result<Option<Bytes>> {
+        let (store, key) = (self.store, &self.key);
+        // Each function that receives a future by value would hold a copy of it.
+        let read = pin!(store.read(key));
+        let stored = match self.caller.as_mut().filter(|_| !self.reads_first) {
+            None => read.await,
+            Some(caller) => {
+                caller.place.take_turn(&*store.environment().clock).await;
+                match caller.shared_result().filter(|_| self.attempt == 0) {
+                    Some(result) => result.map_err(|error| error.with_context("update", key)),
+                    None => caller.send(read, |result| Some(result.clone())).await,
+                }
+            }
+        };
+        let (value, metadata) = stored?;
+        self.metadata = metadata;
+        Ok(value)
+    }
+
+    /// Replaces the value of the last read, or deletes it. Returns `false` if it has changed since.
+    ///
+    /// # Errors
+    /// Those of [`Store::update`].
+    pub async fn write(&mut self, new: Option<Bytes>) -> Result<bool> {
+        let (environment, backoff) = (self.store.environment(), Backoff::default());
+        let write = pin!(self.store.replace(&self.key, self.metadata.take(), new));
+        let reads_first = std::mem::take(&mut self.reads_first);
+        let result = match &mut self.caller {
+            None => write.await,
+            Some(caller) => {
+                if reads_first && caller.place.take_turn(&*environment.clock).await {
+                    return Ok(false);
+                }
+                caller.send(write, share_outage).await
+            }
+        };
+        match result {
+            Err(error) if error.is_lost_race() => {}
+            result => return result.map(|()| true),
+        }
+        let pause = pin!(backoff.wait(self.attempt, environment));
+        match &self.caller {
+            Some(caller) => caller.place.run(pause).await,
+            None => pause.await,
+        }
+        self.attempt += 1;
+        match self.attempt < backoff.max_attempts {
+            true => Ok(false),
+            false => Err(backoff.exhausted().with_context("update", &self.key)),
+        }
+    }
+}
+
+impl fmt::Debug for Update<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Update").field("key", &self.key).finish_non_exhaustive()
     }
 }

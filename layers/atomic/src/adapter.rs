@@ -41,6 +41,7 @@ impl AtomicAdapter {
         // `ConditionalDelete`.
         let capabilities = below
             .with(Capability::AtomicBatch)
+            .with_adding_by_swap()
             .with_encoding(below.encoding().with(Frame::Atomic))
             .weakened("the layer Atomic", [Capability::Attributes])
             .with_limits(Limits { max_value_bytes: storage.max_value_bytes(), ..below.limits() });

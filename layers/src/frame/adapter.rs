@@ -66,6 +66,7 @@ impl<C: FrameCodec> StorageAdapter for FramedAdapter<C> {
             .weakened("a layer that encodes values", removed)
             .with_limits(limits)
             .with_encoding(encoding)
+            .with_adding_by_swap()
     }
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use leasehold_core::{Bytes, Change, Result, Store};
+use leasehold_core::{Bytes, Change, Key, Result, Store};
 use leasehold_object_store::StoreProfile;
 use tokio::task::JoinSet;
 
@@ -108,7 +108,8 @@ async fn counter_equals_number_of_applied_increments() {
         let (flaky, store) = open_scenario(seed, faults, profile);
         let outcomes = run_clients(|_| {
             let store = store.clone();
-            async move { store.increment("n", 1).await.map(drop) }
+            // Through the store, the increments would share their writes.
+            async move { store.adapter().increment(&Key::new("n")?, 1).await.map(drop) }
         })
         .await;
         let count: usize = final_value(&flaky, "n").await.parse().unwrap();

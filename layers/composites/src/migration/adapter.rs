@@ -41,6 +41,7 @@ impl StorageAdapter for MigrationAdapter {
         let max_attributes_bytes = limits.max_attributes_bytes.saturating_sub(ATTRIBUTE_BYTES);
         let mut capabilities = new
             .with_inode(None, None)
+            .with_adding_by_swap()
             .with_encoding(new.encoding().beside(old.encoding()))
             .with_limits(Limits { max_attributes_bytes, ..limits })
             .weakened("a migration", [Capability::AtomicBatch]);

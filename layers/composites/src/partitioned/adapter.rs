@@ -103,6 +103,7 @@ impl StorageAdapter for PartitionedAdapter {
         let limits = common.limits();
         let max_attributes_bytes = limits.max_attributes_bytes.saturating_sub(ATTRIBUTE_BYTES);
         common
+            .with_adding_by_swap()
             .with_limits(Limits { max_attributes_bytes, ..limits })
             .weakened("a partitioned store", [Capability::AtomicBatch])
     }

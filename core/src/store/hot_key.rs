@@ -1,0 +1,172 @@
+//! Lets the updates and increments of one key take turns, and share requests.
+
+use std::{
+    future::poll_fn,
+    sync::{Arc, Mutex},
+    task::Poll,
+    time::Duration,
+};
+
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, Either, Shared, WeakShared, select},
+};
+
+use super::update::Stored;
+use crate::{
+    Error, ErrorKind, Key, Result, Store,
+    safety::InternalFolder,
+    turns::{Place, lock},
+};
+
+/// The most times that a shared write yields, so that the callers of the last one can join it. Each
+/// caller that joins polls it once.
+const MAX_YIELDS: usize = 1_024;
+/// The time after which a caller polls a shared write again. `Shared` leaves a concurrent wake-up
+/// to the thread that polls, and that thread may become idle.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What the callers of one key share.
+#[derive(Default)]
+pub(super) struct HotKey {
+    /// The number of requests that have started.
+    requests: u64,
+    /// The number and the result of the last request, if waiters can use it.
+    last: Option<(u64, Result<Stored>)>,
+    /// The writes that increments can still join, for each sign.
+    open: [Option<(Total, WeakShared<Write>)>; 2],
+}
+
+/// The sum of the increments of a write, or `None` once it is sent.
+type Total = Arc<Mutex<Option<i64>>>;
+/// Returns the value of the counter before the write, and its total.
+type Write = BoxFuture<'static, (Result<i64>, i64)>;
+
+/// One call that takes turns.
+pub(super) struct Caller {
+    pub(super) place: Place<HotKey>,
+    /// The number of the last request whose result this caller must not use.
+    seen: u64,
+}
+
+impl Caller {
+    /// Returns the result of a request that has started since this caller arrived or last looked.
+    pub(super) fn shared_result(&mut self) -> Option<Result<Stored>> {
+        let (number, result) = self.place.shared(|key| key.last.clone().filter(|(it, _)| *it > self.seen))?;
+        self.seen = number;
+        Some(result)
+    }
+
+    /// Sends a request. The callers that wait at its start receive what `share` makes of its result.
+    pub(super) async fn send<T>(
+        &mut self,
+        request: impl Future<Output = Result<T>>,
+        share: fn(&Result<T>) -> Option<Result<Stored>>,
+    ) -> Result<T> {
+        self.seen = self.place.shared(|key| {
+            (key.requests, key.last) = (key.requests + 1, None);
+            key.requests
+        });
+        let result = self.place.run(request).await;
+        self.place.shared(|key| {
+            if key.requests == self.seen {
+                key.last = share(&result).map(|shared| (self.seen, shared));
+            }
+        });
+        result
+    }
+}
+
+/// Returns the error for the waiters behind a write that has met an outage. They have sent nothing.
+///
+/// Otherwise each of them would wait for the timeouts of all before it.
+pub(super) fn share_outage<T>(result: &Result<T>) -> Option<Result<Stored>> {
+    let error = result.as_ref().err().filter(|error| error.is_outage() && !error.is_conflict())?;
+    Some(Err(Error::new(error.kind(), format!("an earlier write of the key has failed: {}", error.fact()))
+        .retryable(true)))
+}
+
+impl Store {
+    /// Adds a caller of `key`. Returns `None` for Leasehold's own records, which take no turns.
+    pub(super) fn caller(&self, key: &Key) -> Option<Caller> {
+        let path = match self.base_and_prefix().1 {
+            "" => key.clone(),
+            prefix => Key::from_stored(format!("{prefix}{key}")).ok()?,
+        };
+        let place = InternalFolder::of(&path).is_none().then(|| self.turns.enter(path))?;
+        Some(Caller { seen: place.shared(|key| key.requests), place })
+    }
+
+    /// Adds `delta` on a store that needs a read and a conditional write for that.
+    pub(super) async fn increment_in_turn(&self, key: &Key, delta: i64) -> Result<i64> {
+        let Some(mut caller) = self.caller(key) else { return self.adapter.increment(key, delta).await };
+        if !caller.place.is_alone() {
+            let (mut write, offset) = self.join_write(&caller, key, delta);
+            let (before, total) = loop {
+                let timer = self.environment.clock.sleep(POLL_INTERVAL);
+                if let Either::Left((output, _)) = select(&mut write, timer).await {
+                    break output;
+                }
+            };
+            match before {
+                // The total can overflow although this increment does not.
+                Err(error)
+                    if error.kind() == ErrorKind::InvalidInput
+                        && !error.is_indeterminate()
+                        && total != delta => {}
+                before => return before.map(|before| before + offset),
+            }
+        }
+        caller.place.take_turn(&*self.environment.clock).await;
+        caller.send(self.adapter.increment(key, delta), share_outage).await
+    }
+
+    /// Adds `delta` to a write that is not sent yet. Returns the write, and its total so far.
+    ///
+    /// Each caller polls the write, so it continues if some of them are dropped.
+    fn join_write(&self, caller: &Caller, key: &Key, delta: i64) -> (Shared<Write>, i64) {
+        let (total, writer) =
+            (Arc::new(Mutex::new(Some(delta))), self.caller(key).expect("the key takes turns"));
+        // It is created outside of the lock, because its drop needs that lock.
+        let new = self.clone().send_total(writer, key.clone(), total.clone()).boxed().shared();
+        caller.place.shared(|key| {
+            let open = &mut key.open[usize::from(delta < 0)];
+            let joined = open.as_ref().and_then(|(total, write)| {
+                let mut total = lock(total);
+                let (sum, write) = (total.as_ref()?.checked_add(delta)?, write.upgrade()?);
+                *total = Some(sum);
+                Some((write, sum))
+            });
+            joined.unwrap_or_else(|| {
+                *open = new.downgrade().map(|write| (total, write));
+                (new.clone(), delta)
+            })
+        })
+    }
+
+    async fn send_total(self, mut writer: Caller, key: Key, total: Total) -> (Result<i64>, i64) {
+        writer.place.take_turn(&*self.environment.clock).await;
+        for _ in 0..MAX_YIELDS {
+            let before = *lock(&total);
+            yield_now().await;
+            if *lock(&total) == before {
+                break;
+            }
+        }
+        let total = lock(&total).take().expect("only this function closes the write");
+        (writer.send(self.adapter.increment(&key, total), share_outage).await.map(|sum| sum - total), total)
+    }
+}
+
+/// Lets the other tasks of the executor run.
+async fn yield_now() {
+    let mut has_yielded = false;
+    poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
