@@ -189,7 +189,8 @@ fn start_group(directory: &Path) -> Vec<ServerProcess> {
 /// Starts a member in this process, with the settings of [`start_group`].
 async fn start_member(settings: &str) -> raft::Node {
     let [number, peer, directory] = settings.splitn(3, ' ').collect::<Vec<_>>().try_into().unwrap();
-    let mut builder = raft::Node::builder(number, Path::new(directory).join(number)).listen("127.0.0.1:0").anonymous();
+    let mut builder =
+        raft::Node::builder(number, Path::new(directory).join(number)).listen("127.0.0.1:0").anonymous();
     match peer {
         "" => builder.create_group().await.unwrap(),
         peer => builder = builder.peer(peer),
