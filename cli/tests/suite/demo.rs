@@ -69,6 +69,14 @@ fn demo_with_leases_is_verified() {
     assert!(report["acknowledged"].as_u64().unwrap() >= 40 - 16);
 }
 
+#[cfg(feature = "raft")]
+#[test]
+fn demo_with_consensus_needs_no_access_token() {
+    let root = tree(40);
+    let mut command = leasehold(demo(root.path(), &["--coordinator", "consensus", "--ttl", "2s"]));
+    assert_eq!(run(command.env_remove("LEASEHOLD_ACCESS_TOKEN")).expect(0).json()["ok"], true);
+}
+
 #[test]
 fn demo_with_leader_is_verified() {
     let root = tree(40);
