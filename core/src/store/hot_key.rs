@@ -57,7 +57,7 @@ impl Caller {
         Some(result)
     }
 
-    /// Sends a request. The callers that wait at its start receive what `share` makes of its result.
+    /// Sends a request. `share` converts its result for the callers that wait at its start.
     pub(super) async fn send<T>(
         &mut self,
         request: impl Future<Output = Result<T>>,
@@ -82,8 +82,8 @@ impl Caller {
 /// Otherwise each of them would wait for the timeouts of all before it.
 pub(super) fn share_outage<T>(result: &Result<T>) -> Option<Result<Stored>> {
     let error = result.as_ref().err().filter(|error| error.is_outage() && !error.is_conflict())?;
-    Some(Err(Error::new(error.kind(), format!("an earlier write of the key has failed: {}", error.fact()))
-        .retryable(true)))
+    let fact = format!("an earlier write of the key has failed: {}", error.fact());
+    Some(Err(Error::new(error.kind(), fact + "; this call has written nothing, try again").retryable(true)))
 }
 
 impl Store {
