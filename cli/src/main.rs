@@ -181,6 +181,14 @@ impl Command {
             || matches!(self, Partitions(_) | Rekey(_) | Routes(_) | Tier(_) | Upgrade(_))
     }
 
+    /// Returns `true` if the command can have many connections to each underlying store.
+    fn is_job(&self) -> bool {
+        use data::DataCommand::{Export, Import, Ls};
+        self.uploads()
+            || matches!(self, Self::Check(_) | Self::Maintain(_) | Self::Snapshot(_))
+            || matches!(self, Self::Data(Export(_) | Import(_) | Ls(_)))
+    }
+
     /// Returns the settings of the log if the command is a server.
     fn log_settings(&self) -> Option<LogSettings> {
         match self {
@@ -219,6 +227,10 @@ fn main() -> ExitCode {
         && let Some(result) = supervise::run_watchdog(options).transpose()
     {
         return exit_code(result);
+    }
+    // Other commands keep the limit, because the programs that they start would inherit it.
+    if cli.command.is_job() {
+        descriptors::raise_limit();
     }
     // The HTTP client of these stores has no provider of its own, and would panic.
     #[cfg(any(feature = "azure", feature = "gcs"))]

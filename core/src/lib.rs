@@ -42,6 +42,7 @@ mod error;
 mod filesystem;
 mod forward;
 mod inline_str;
+pub mod job;
 mod json;
 mod key;
 mod key_pattern;

@@ -2,18 +2,13 @@
 
 use std::sync::Arc;
 
-use futures_util::{
-    future::join_all,
-    stream::{self, BoxStream, StreamExt, TryStreamExt},
-};
+use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 
 use crate::{
     Attributes, Capability, Entry, ErrorKind, ListItem, ListOptions, Metadata, Result, StorageAdapter,
+    job::{MAX_CONCURRENT_KEYS, in_groups},
     safety::FOLDER,
 };
-
-/// The number of `head` requests that run at the same time.
-const MAX_CONCURRENT_HEADS: usize = 16;
 
 /// Lists keys with the exact size of each value.
 ///
@@ -25,7 +20,7 @@ const MAX_CONCURRENT_HEADS: usize = 16;
 ///   [`PermissionDenied`](ErrorKind::PermissionDenied), the entry keeps the size from the list.
 ///
 /// # Cost
-/// One `head` request for each entry, 16 at a time. No additional request if the adapter claims
+/// One `head` request for each entry, 64 at a time. No additional request if the adapter claims
 /// [`Capability::ExactListSizes`].
 pub fn list_with_sizes(
     adapter: &Arc<dyn StorageAdapter>,
@@ -83,13 +78,5 @@ fn with_sizes<T: Send + 'static>(
             Some(item)
         }
     };
-    // All requests of a group finish before its first entry is returned. Otherwise requests would
-    // time out while the caller processes an entry and does not poll the stream. `ready_chunks`
-    // would leave the request for the next page in flight, with the permit of a `Limit`.
-    entries
-        .chunks(MAX_CONCURRENT_HEADS)
-        .then(move |group| join_all(group.into_iter().map(&with_size)))
-        .flat_map(stream::iter)
-        .filter_map(std::future::ready)
-        .boxed()
+    in_groups(entries, MAX_CONCURRENT_KEYS, with_size).filter_map(std::future::ready).boxed()
 }

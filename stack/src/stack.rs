@@ -40,7 +40,7 @@ use self::{
 use crate::url::{FrameGuard, IfMissing, Variables, advise_creation};
 
 pub use self::{
-    direct::for_observers,
+    direct::{for_observers, limits_calls},
     dry_run::dry_run,
     frames::record_layers,
     hidden_keys::{key_hidden_by_partitions, keys_hidden_by_routes},

@@ -1,9 +1,11 @@
-//! Workloads of timers, on stores that have not changed since their last run.
+//! Workloads of timers, and other jobs over many values.
 
 use std::time::Duration;
 
+use futures_util::StreamExt;
 use leasehold::{
-    Stack,
+    Layer, Stack,
+    layers::Mirror,
     log::{Log, Message},
     maintenance::{self, Health},
     snapshots::SnapshotRepository,
@@ -31,6 +33,24 @@ pub(crate) async fn sync() -> Cost {
     let (mirror, meter) = mirror().await;
     put_at_once(mirror.store(), 2500).await;
     second_run(&meter, async || assert!(mirror.run().await.unwrap().compared >= 2500)).await
+}
+
+pub(crate) async fn first_sync() -> Cost {
+    let (primary, meter) = single(Kind::Bucket);
+    let replica = meter.connect(&Server::new("replica", Kind::Bucket, primary.environment()));
+    put_at_once(&primary, 1000).await;
+    let mirror = Mirror::new(primary).copy(replica).open().await.unwrap();
+    sleep(HOUR).await;
+    meter.measure(async { assert!(mirror.run().await.unwrap().copied >= 1000) }).await
+}
+
+/// Lists through a layer that must read the start of each value for its size.
+pub(crate) async fn list_with_sizes(layer: impl Layer) -> Cost {
+    let (store, meter) = single(Kind::Bucket);
+    let store = store.layer(layer);
+    put_at_once(&store, 1000).await;
+    let entries = leasehold::adapter::list_with_sizes(store.adapter(), Default::default());
+    meter.measure(async { assert_eq!(entries.count().await, 1000) }).await
 }
 
 /// Runs `job` after one hour and after two, and measures the second run.

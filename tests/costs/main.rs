@@ -14,7 +14,10 @@ mod table;
 
 use std::{env, fs};
 
-use leasehold::coordination::shards::{LeaderCoordinator, LeaseCoordinator};
+use leasehold::{
+    coordination::shards::{LeaderCoordinator, LeaseCoordinator},
+    layers::{Atomic, Compress},
+};
 use tokio::runtime::Builder;
 
 use crate::{
@@ -84,6 +87,9 @@ fn measure() -> Table {
         ),
         ("a snapshot of 2,500 unchanged keys, bucket", paused(jobs::snapshot())),
         ("a sync of 2,500 unchanged keys, mirror of two buckets", paused(jobs::sync())),
+        ("the first sync of 1,000 keys, mirror of two buckets", paused(jobs::first_sync())),
+        ("a list of 1,000 keys through Atomic, bucket", paused(jobs::list_with_sizes(Atomic::new()))),
+        ("their exact sizes through Compress, bucket", paused(jobs::list_with_sizes(Compress::default()))),
         ("check of 500 unchanged keys and a log, mirror on S3", real_time(jobs::check())),
         ("maintain of 500 unchanged keys and a log, mirror on S3", real_time(jobs::maintain())),
     ])

@@ -8,6 +8,7 @@ mod examples;
 mod frame_guard;
 mod histories;
 mod hot_key;
+mod job_limits;
 mod layers;
 mod list_levels;
 mod members;

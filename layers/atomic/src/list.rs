@@ -2,11 +2,11 @@
 
 use std::{future::ready, sync::Arc};
 
-use futures_util::{
-    future::join_all,
-    stream::{self, StreamExt, TryStreamExt},
+use futures_util::stream::{self, StreamExt, TryStreamExt};
+use leasehold_core::{
+    Attributes, BoxStream, Entry, ErrorKind, ListOptions, Result,
+    job::{MAX_CONCURRENT_KEYS, in_groups},
 };
-use leasehold_core::{Attributes, BoxStream, Entry, ErrorKind, ListOptions, Result};
 
 use crate::{
     keys,
@@ -14,21 +14,16 @@ use crate::{
     storage::{Extent, Storage},
 };
 
-/// The number of headers that are read at the same time.
-const MAX_CONCURRENT_READS: usize = 16;
-
 pub(crate) fn list(storage: Arc<Storage>, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
     let start = async move {
         if !keys::passes_through(options.prefix.as_str()) {
             storage.prepare_read().await?;
         }
-        // All reads of a group finish before its first entry is returned. Otherwise they would time
-        // out while the caller processes an entry and does not poll the stream.
-        let groups = storage.inner.list(options).chunks(MAX_CONCURRENT_READS).then(move |group| {
+        let entries = in_groups(storage.inner.list(options), MAX_CONCURRENT_KEYS, move |entry| {
             let storage = storage.clone();
-            async move { join_all(group.into_iter().map(|entry| committed(&storage, entry))).await }
+            async move { committed(&storage, entry).await }
         });
-        Result::<_>::Ok(groups.flat_map(stream::iter).filter_map(|entry| ready(entry.transpose())))
+        Result::<_>::Ok(entries.filter_map(|entry| ready(entry.transpose())))
     };
     stream::once(start).try_flatten().boxed()
 }

@@ -3,11 +3,16 @@
 use std::{future::ready, sync::Arc};
 
 use futures_util::{Stream, TryFutureExt, TryStreamExt};
-use leasehold_core::{Result, safety::Refusal};
+use leasehold_core::{
+    Entry, Result,
+    job::{MAX_CONCURRENT_KEYS, Memory},
+    safety::Refusal,
+};
 use parking_lot::Mutex;
 
-/// The number of keys that are copied, compared or deleted at the same time.
-pub(crate) const MAX_CONCURRENT_KEYS: usize = 32;
+/// The number of keys on which a batch, or the replication of the writes of callers, works at the
+/// same time.
+pub(crate) const MAX_CONCURRENT_WRITES: usize = 32;
 
 /// Calls `visit` for several keys at a time, until the first error of the list or of a call.
 ///
@@ -28,6 +33,19 @@ pub(crate) async fn visit_all<T, F: Future<Output = Result<()>>>(
     };
     keys.try_for_each_concurrent(MAX_CONCURRENT_KEYS, |key| visit(key).or_else(defer)).await?;
     refused.into_inner()
+}
+
+/// Works like [`visit_all`] for a `copy` that reads each listed value, which must fit into memory.
+pub(crate) async fn copy_all<F: Future<Output = Result<()>>>(
+    entries: impl Stream<Item = Result<Entry>>,
+    copy: impl Fn(Entry) -> F,
+) -> Result<()> {
+    let (memory, copy) = (&Memory::default(), &copy);
+    visit_all(entries, |entry| async move {
+        let _memory = memory.reserve(entry.metadata.size).await;
+        copy(entry).await
+    })
+    .await
 }
 
 /// The counters of the last scan that was started. Clones share them.

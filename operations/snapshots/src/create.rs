@@ -4,7 +4,11 @@ mod entry;
 
 use std::{future::IntoFuture, sync::Arc};
 
-use leasehold_core::{BoxFuture, ErrorKind, Key, OmittedNames, Result, Store, safety::Identity};
+use leasehold_core::{
+    BoxFuture, ErrorKind, Key, OmittedNames, Result, Store,
+    job::{MAX_CONCURRENT_KEYS, Memory},
+    safety::Identity,
+};
 use leasehold_formats::snapshots::CATALOG;
 use leasehold_log::Opener;
 use tokio::sync::Semaphore;
@@ -14,7 +18,6 @@ use crate::{
     Snapshot, SnapshotProgress, SnapshotRepository,
     base::{Trust, reusable_values},
     data::StoredData,
-    groups::MAX_CONCURRENT_VALUES,
     index::IndexWriter,
     interruption::Interruption,
     origin::{RecordedLayers, SOURCE, read_id},
@@ -248,7 +251,8 @@ impl CreateSnapshot {
                 layers: RecordedLayers::read(&self.source).await?.encoding,
                 omitted: OmittedNames::default(),
                 progress: self.progress.clone(),
-                permits: Semaphore::new(MAX_CONCURRENT_VALUES),
+                permits: Semaphore::new(MAX_CONCURRENT_KEYS),
+                memory: Memory::default(),
                 opener: self.opener.clone(),
                 interruption: Interruption::new(self.source.has_moments()),
                 checked_log: Default::default(),

@@ -10,13 +10,15 @@ use futures_util::{
     future::join_all,
     stream::{self, StreamExt, TryStreamExt},
 };
-use leasehold_core::{Body, Bytes, Capability, Entry, Error, ErrorKind, Result, Store};
+use leasehold_core::{
+    Body, Bytes, Capability, Entry, Error, ErrorKind, Result, Store, job::MAX_CONCURRENT_KEYS,
+};
 use leasehold_formats::snapshots::DATA;
 
 use crate::{
     Snapshot,
     checksum::{Checksum, check_equal, damaged},
-    groups::{MAX_CONCURRENT_VALUES, MAX_SMALL_BYTES},
+    groups::MAX_SMALL_BYTES,
     index::{SavedValue, read_index},
     source::if_readable,
 };
@@ -70,7 +72,7 @@ impl StoredData {
         let used: HashSet<u64> = ids.map_ok(|id| id as u64).try_collect().await?;
         let is_used =
             |entry: &Entry| ready(object_id(&entry.key).is_some_and(|id| used.contains(&(id as u64))));
-        let mut groups = repository.list(DATA).stream().try_filter(is_used).chunks(MAX_CONCURRENT_VALUES);
+        let mut groups = repository.list(DATA).stream().try_filter(is_used).chunks(MAX_CONCURRENT_KEYS);
         while let Some(entries) = groups.next().await {
             let entries = entries.into_iter().collect::<Result<Vec<Entry>>>()?;
             let heads: Vec<_> = entries.iter().map(|entry| repository.head(entry.key.clone())).collect();

@@ -21,8 +21,6 @@ pub(crate) const MAX_SMALL_BYTES: u64 = if IS_TINY { 16 } else { 128 << 10 };
 const GROUP_BYTES: u64 = if IS_TINY { 32 } else { 8 << 20 };
 /// The number of groups that are processed at the same time.
 pub(crate) const MAX_CONCURRENT_GROUPS: usize = 16;
-/// The number of values of all groups that are read or written at the same time.
-pub(crate) const MAX_CONCURRENT_VALUES: usize = 32;
 /// The largest number of values in a group.
 const MAX_GROUP_VALUES: usize = if IS_TINY { 3 } else { 1024 };
 

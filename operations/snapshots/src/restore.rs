@@ -10,7 +10,9 @@ use leasehold_coordination::FencedStore;
 use leasehold_coordination::IdSkip;
 use leasehold_core::{
     BatchOptions, Body, BoxFuture, Bytes, Capability, Error, ErrorKind, Key, Operation, Precondition,
-    PutOptions, Result, Store, pair_lists,
+    PutOptions, Result, Store,
+    job::{MAX_CONCURRENT_KEYS, Memory},
+    pair_lists,
     safety::{InternalFolder, LayerRecord, Refusal, UNFINISHED_RESTORE},
 };
 use leasehold_log::backup::{LogKey, is_empty_archive};
@@ -22,7 +24,7 @@ use crate::{
     checksum::{checksum_of_body, verified},
     data::{read_group, read_large},
     frames::check_destination,
-    groups::{MAX_CONCURRENT_GROUPS, MAX_CONCURRENT_VALUES, group},
+    groups::{MAX_CONCURRENT_GROUPS, group},
     index::{SavedValue, read_index, without_reserved},
     key_kind::{KeyKind, is_opaque_record},
     limits::{Unfit, check_fits},
@@ -34,10 +36,6 @@ use crate::{
     source::if_readable,
     verify::find_damaged,
 };
-
-/// The memory for the values of all groups, and the most that the upload of one needs, in bytes.
-const MAX_BUFFERED_BYTES: usize = 64 << 20;
-const MAX_GROUP_BYTES: u64 = 56 << 20;
 
 /// The largest number of values in a batch. The writes of a batch share their syncs.
 const MAX_BATCH_VALUES: usize = 256;
@@ -57,8 +55,7 @@ pub struct Restore {
     progress: SnapshotProgress,
     /// One for each value that can be read or written at the same time.
     permits: Semaphore,
-    /// One for each byte that further groups can have in memory.
-    memory: Semaphore,
+    memory: Memory,
     /// The values that cannot be restored, because their saved data is damaged.
     damaged: Mutex<AffectedKeys>,
     unfit: Mutex<Unfit>,
@@ -75,8 +72,8 @@ impl Restore {
             skipped_ids: None,
             is_dry_run: false,
             progress: SnapshotProgress::default(),
-            permits: Semaphore::new(MAX_CONCURRENT_VALUES),
-            memory: Semaphore::new(MAX_BUFFERED_BYTES),
+            permits: Semaphore::new(MAX_CONCURRENT_KEYS),
+            memory: Memory::default(),
             damaged: Mutex::default(),
             unfit: Mutex::default(),
         }
@@ -291,16 +288,18 @@ impl Restore {
         let missing: Vec<SavedValue> = stream::iter(values)
             .map(|(value, exists)| async move {
                 match exists {
-                    true => self.compare(value, stats).await,
+                    true => {
+                        let _memory = self.memory.reserve(value.size).await;
+                        self.compare(value, stats).await
+                    }
                     false => Ok(Some(value)),
                 }
             })
-            .buffered(MAX_CONCURRENT_VALUES)
+            .buffered(MAX_CONCURRENT_KEYS)
             .try_filter_map(|value| ready(Ok(value)))
             .try_collect()
             .await?;
-        let bytes = missing.iter().map(|value| value.size).sum::<u64>().min(MAX_GROUP_BYTES);
-        let _memory = self.memory.acquire_many(bytes as u32).await;
+        let _memory = self.memory.reserve(missing.iter().map(|value| value.size).sum()).await;
         let (mut new, mut others) = (Vec::new(), Vec::new());
         for (value, content) in read_group(&self.repository, missing).await? {
             let is_new = !existing.contains(&value.key) && check_fits(&value, &self.destination).is_ok();
@@ -315,7 +314,7 @@ impl Restore {
         }
         stream::iter(others)
             .map(Ok)
-            .try_for_each_concurrent(MAX_CONCURRENT_VALUES, |(value, content)| async {
+            .try_for_each_concurrent(MAX_CONCURRENT_KEYS, |(value, content)| async {
                 let key = value.key.clone();
                 let written = match content {
                     Ok(content) => self.write(value, content, existing.contains(&key), stats).await,

@@ -9,7 +9,9 @@ use std::{
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use leasehold_coordination::{IdSkip, SequenceRecord, records::restore_shard_counts};
 use leasehold_core::{
-    Bytes, Capability, Error, ErrorKind, Key, Result, Store, pair_lists,
+    Bytes, Capability, Error, ErrorKind, Key, Result, Store,
+    job::MAX_CONCURRENT_KEYS,
+    pair_lists,
     safety::{Frame, Membership},
 };
 use leasehold_log::backup::LogKey;
@@ -19,7 +21,7 @@ use crate::{
     base::is_damaged,
     checksum::{Checksum, damaged},
     data::{Content, read_group, read_large},
-    groups::{MAX_CONCURRENT_VALUES, group},
+    groups::group,
     index::{SavedValue, read_index},
     key_kind::{KeyKind, is_opaque_record},
     overwrite::Overwrite,
@@ -176,7 +178,7 @@ impl RecordRestore<'_> {
         for records in [floors, named] {
             let raise = async |raise: Raise| (raise.key.clone(), self.raise(raise).await);
             let results: Vec<_> =
-                stream::iter(records).map(raise).buffered(MAX_CONCURRENT_VALUES).collect().await;
+                stream::iter(records).map(raise).buffered(MAX_CONCURRENT_KEYS).collect().await;
             for (key, result) in results {
                 match result {
                     Ok(CounterValue::Saved) => {}

@@ -6,12 +6,10 @@
 use std::{collections::HashSet, future::ready};
 
 use futures_util::stream::TryStreamExt;
-use leasehold_core::{Entry, Result, Store};
+use leasehold_core::{Entry, Result, Store, job::MAX_CONCURRENT_KEYS};
 use leasehold_formats::snapshots::{DATA, INDEXES};
 
-use crate::{
-    SnapshotProgress, catalog::Catalog, data::object_id, groups::MAX_CONCURRENT_VALUES, index::read_index,
-};
+use crate::{SnapshotProgress, catalog::Catalog, data::object_id, index::read_index};
 
 /// The data that a [`Prune`](crate::Prune) has deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -87,5 +85,5 @@ async fn delete_all(
         ready(is_unused(id, entry) && !is_dry_run)
     });
     let delete = |entry: Entry| async move { store.delete(entry.key).await };
-    unused.try_for_each_concurrent(MAX_CONCURRENT_VALUES, delete).await
+    unused.try_for_each_concurrent(MAX_CONCURRENT_KEYS, delete).await
 }

@@ -3,7 +3,7 @@
 use std::future::ready;
 
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
-use leasehold_core::{Error, ErrorKind, Result, Store, safety::Frame};
+use leasehold_core::{Error, ErrorKind, Result, Store, job::Memory, safety::Frame};
 use parking_lot::Mutex;
 
 use crate::{
@@ -128,7 +128,9 @@ async fn read_values(
     progress: &SnapshotProgress,
 ) -> Result<AffectedKeys> {
     let damaged = Mutex::new(AffectedKeys::default());
-    let check_group = async |values| {
+    let memory = Memory::default();
+    let check_group = async |values: Vec<SavedValue>| {
+        let _memory = memory.reserve(values.iter().map(|value| value.size).sum()).await;
         for (value, content) in read_group(store, values).await? {
             let result = match content {
                 Ok(Some(content)) => {

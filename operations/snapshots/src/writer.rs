@@ -5,7 +5,9 @@ use std::{future::ready, mem, pin::pin, sync::Mutex};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use leasehold_core::{
     Attributes, Body, BoxStream, Bytes, Capability, Entry, Error, ErrorKind, GetResult, Key, Metadata,
-    OmittedNames, Result, Store, pair_lists,
+    OmittedNames, Result, Store,
+    job::{MAX_CONCURRENT_KEYS, Memory},
+    pair_lists,
     safety::{Encoding, Frame, MEMBER_RECORD},
 };
 use leasehold_formats::snapshots::CATALOG;
@@ -21,7 +23,7 @@ use crate::{
     catalog::Catalog,
     checksum::{Checksum, ChecksumReader, checksum_of_body},
     data::data_key,
-    groups::{MAX_CONCURRENT_GROUPS, MAX_CONCURRENT_VALUES, MAX_SMALL_BYTES, complete_beside, group},
+    groups::{MAX_CONCURRENT_GROUPS, MAX_SMALL_BYTES, complete_beside, group},
     index::{IndexWriter, SavedValue, without_reserved, write_time},
     interruption::Interruption,
     key_kind::{KeyKind, check_not_below_atomic, is_identity_of_namespace, is_lock, is_opaque_record},
@@ -46,6 +48,7 @@ pub(crate) struct SnapshotWriter {
     pub(crate) interruption: Interruption,
     /// One for each value that can be read at the same time.
     pub(crate) permits: Semaphore,
+    pub(crate) memory: Memory,
     /// The start of the keys of the last log whose settings were found.
     pub(crate) checked_log: Mutex<String>,
 }
@@ -114,7 +117,7 @@ impl SnapshotWriter {
     ) -> Result<Vec<Result<SavedValue, Key>>> {
         let values: Vec<ReadValue> = stream::iter(values)
             .map(|(entry, known)| self.read_unless_damaged(entry, known))
-            .buffered(MAX_CONCURRENT_VALUES)
+            .buffered(MAX_CONCURRENT_KEYS)
             .try_filter_map(|value| ready(Ok(value)))
             .try_collect()
             .await?;
@@ -191,10 +194,19 @@ impl SnapshotWriter {
             KeyKind::LogArchive => return Ok(Some(ReadValue::Saved(placeholder(key, listed.version)))),
             _ => {}
         }
-        // A segment is checked in memory, so only two large ones are read at a time.
-        let is_buffered = segment.is_some() && listed.size > MAX_SMALL_BYTES;
-        let permits = if is_buffered { MAX_CONCURRENT_VALUES as u32 / 2 } else { 1 };
-        let _permits = self.permits.acquire_many(permits).await.expect("the semaphore is never closed");
+        let is_unchanged = |KnownValue { saved, trust }: &KnownValue| match trust {
+            Trust::Content => false,
+            Trust::Stamp => saved.stamp.is_some() && saved.stamp == stamp(&self.source, &listed),
+            Trust::Version => saved.version == listed.version,
+        };
+        let bytes = match known.as_ref().is_some_and(is_unchanged) {
+            true => 0,
+            // A segment is checked in memory, where it can be much larger than in the list.
+            false if segment.is_some() && listed.size > MAX_SMALL_BYTES => u64::MAX,
+            false => listed.size,
+        };
+        let _memory = self.memory.reserve(bytes).await;
+        let _permit = self.permits.acquire().await.expect("the semaphore is never closed");
         // Otherwise each waiting read would add its own timeout.
         self.interruption.result()?;
         let object = match known {

@@ -3,7 +3,9 @@
 use std::time::{Duration, SystemTime};
 
 use futures_util::TryStreamExt;
-use leasehold_core::{ByteRange, Entry, Error, ErrorKind, Result, Store, safety::InternalFolder};
+use leasehold_core::{
+    ByteRange, Entry, Error, ErrorKind, Result, Store, job::MAX_CONCURRENT_KEYS, safety::InternalFolder,
+};
 use leasehold_formats::snapshots::{FOLDER, INDEXES};
 use leasehold_snapshots::{Snapshot, SnapshotProgress, SnapshotRepository};
 use leasehold_stack::Stack;
@@ -16,8 +18,6 @@ use crate::{
     stores::{standing::is_replaced, traces::is_used},
     text::{first_keys, size, values},
 };
-
-const MAX_CONCURRENT_READS: usize = 16;
 
 /// The snapshots of one store in a repository.
 pub(super) struct Backup {
@@ -176,7 +176,7 @@ impl Backup {
             }
         };
         let entries = self.store.list(folder).stream();
-        entries.try_for_each_concurrent(MAX_CONCURRENT_READS, read).await
+        entries.try_for_each_concurrent(MAX_CONCURRENT_KEYS, read).await
     }
 }
 

@@ -11,6 +11,7 @@ use std::{
 use futures_util::{StreamExt, TryStreamExt};
 use leasehold_core::{
     Entry, Error, Key, OmittedNames, Result, Store,
+    job::{MAX_CONCURRENT_KEYS, Memory},
     safety::{Encoding, Frame, InternalFolder, Membership, Origin, SNAPSHOT_HISTORY},
 };
 
@@ -22,8 +23,6 @@ use crate::{
     stores::{standing::StoredRole, traces::is_trace_of_job},
     text::{count, first_keys, keys, size, values},
 };
-
-const MAX_CONCURRENT_READS: usize = 16;
 
 /// The number of failures after which no more values are read. Each can take as long as a timeout.
 const MAX_FAILURES: usize = 100;
@@ -38,7 +37,7 @@ pub(super) async fn check(
 ) -> Result<()> {
     let (omitted, listed, reads) = (OmittedNames::default(), AtomicU64::new(0), AtomicBool::new(reads_all));
     let (mut contents, mut ends) = (Contents::default(), OldestAndNewest::default());
-    let (mut is_empty, mut members) = (true, Vec::new());
+    let (mut is_empty, mut members, memory) = (true, Vec::new(), &Memory::default());
     let walk = async {
         let entries = store.list("").all().count_omitted(&omitted).stream();
         let entries = entries.try_filter(|entry| ready(!is_below_layers(&entry.key))).map_ok(|entry| {
@@ -47,11 +46,11 @@ pub(super) async fn check(
             listed.fetch_add(1, Relaxed);
             let is_read = reads.load(Relaxed);
             async move {
-                let value = if is_read { read(store, &entry.key).await } else { Ok(None) };
+                let value = if is_read { read(store, &entry, memory).await } else { Ok(None) };
                 Ok::<_, Error>((entry.key, value))
             }
         });
-        let mut entries = entries.try_buffered(MAX_CONCURRENT_READS).boxed();
+        let mut entries = entries.try_buffered(MAX_CONCURRENT_KEYS).boxed();
         while let Some((key, value)) = entries.try_next().await? {
             is_empty &= is_trace_of_job(&key);
             members.extend(Membership::namespace_of(&key).map(str::to_owned));
@@ -168,10 +167,10 @@ impl OldestAndNewest {
 
 /// Reads all values of a store that a trial has filled below its layers. Fails at the first error.
 pub(crate) async fn require_readable(cx: &Context, store: &Store) -> Result<()> {
-    let (count, entries) = (&AtomicU64::new(0), store.list("").all().stream());
+    let (count, memory, entries) = (&AtomicU64::new(0), &Memory::default(), store.list("").all().stream());
     let entries = entries.try_filter(|entry| ready(!is_below_layers(&entry.key)));
-    let reads = entries.try_for_each_concurrent(MAX_CONCURRENT_READS, |entry| async move {
-        read(store, &entry.key).await.map(|_| _ = count.fetch_add(1, Relaxed))
+    let reads = entries.try_for_each_concurrent(MAX_CONCURRENT_KEYS, |entry| async move {
+        read(store, &entry, memory).await.map(|_| _ = count.fetch_add(1, Relaxed))
     });
     cx.track(reads, || Progress::Keys(count.load(Relaxed), "values read"))
         .await
@@ -187,8 +186,9 @@ fn is_below_layers(key: &Key) -> bool {
 }
 
 /// Reads a value to its end. Returns its size and its frame, or `None` if it was deleted.
-async fn read(store: &Store, key: &Key) -> Result<Option<(u64, Option<Frame>)>> {
-    let Some(object) = store.get(key).await? else { return Ok(None) };
+async fn read(store: &Store, entry: &Entry, memory: &Memory) -> Result<Option<(u64, Option<Frame>)>> {
+    let _memory = memory.reserve(entry.metadata.size).await;
+    let Some(object) = store.get(&entry.key).await? else { return Ok(None) };
     let (mut chunks, mut size, mut start) = (object.body.into_stream(), 0, Vec::<u8>::new());
     while let Some(chunk) = chunks.try_next().await? {
         size += chunk.len() as u64;

@@ -132,3 +132,9 @@ impl Middleware for NoWrites {
         operations.iter().map(|_| Err(self.error())).collect()
     }
 }
+
+/// Returns `true` if `stack`, or a stack file in it, has the layer `limit` or `timeout`.
+pub fn limits_calls(stack: &Stack) -> bool {
+    let mut layers = stack.with_descendants().into_iter().flat_map(|stack| &stack.layers);
+    layers.any(|(_, layer)| matches!(layer, LayerSettings::Limit(_) | LayerSettings::Timeout(_)))
+}

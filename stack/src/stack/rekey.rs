@@ -97,7 +97,7 @@ impl Stack {
     /// copies, the store counts as a clone until it is adopted.
     ///
     /// # Cost
-    /// Four or five reads of a few bytes of each value, one of its first chunk, and one in each
+    /// Two reads of a few bytes of each value, two of its first chunk, and one in each
     /// replica. A whole read and a write of each value that has an old key.
     pub async fn rekey(&self, is_dry_run: bool, checked: &AtomicU64) -> Result<RekeyReport> {
         rekey_among(self, slice::from_ref(self), is_dry_run, checked).await

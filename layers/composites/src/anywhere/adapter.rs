@@ -18,7 +18,7 @@ use super::{
     region::{Region, Stored, to_map},
     replication::Replication,
 };
-use crate::pass::MAX_CONCURRENT_KEYS;
+use crate::pass::MAX_CONCURRENT_WRITES;
 
 /// One of the stores of the route of a `Geo` store. The route passes only matching keys to it.
 #[derive(Debug)]
@@ -159,7 +159,7 @@ impl StorageAdapter for AnywhereAdapter {
     }
 
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
-        batch_by_key(self, operations, options, MAX_CONCURRENT_KEYS).await
+        batch_by_key(self, operations, options, MAX_CONCURRENT_WRITES).await
     }
 
     fn accepts_conditions(&self) -> bool {

@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, future::ready, sync::Arc};
 
-use futures_util::{
-    future::join_all,
-    stream::{self, StreamExt, TryStreamExt},
+use futures_util::stream::{StreamExt, TryStreamExt};
+use leasehold_core::{
+    BoxStream, Entry, Key, ListOptions, PatternMap, Result, Store,
+    job::{MAX_CONCURRENT_KEYS, in_groups},
 };
-use leasehold_core::{BoxStream, Entry, Key, ListOptions, PatternMap, Result, Store};
 use parking_lot::Mutex;
 
 use super::{
@@ -14,9 +14,7 @@ use super::{
     replicas::Replicas,
 };
 use crate::{
-    merge_lists::merge_lists,
-    pass::{MAX_CONCURRENT_KEYS, visit_all},
-    reserved_attributes::ReservedAttributes,
+    merge_lists::merge_lists, pass::visit_all, reserved_attributes::ReservedAttributes,
     reserved_keys::ReservedKeys,
 };
 
@@ -90,10 +88,7 @@ impl Regions {
                 Ok((entry, stored))
             }
         };
-        // All reads of a group finish before its first entry is returned. Otherwise they would time
-        // out while the caller does not poll the stream.
-        let groups = entries.chunks(MAX_CONCURRENT_KEYS);
-        groups.then(move |group| join_all(group.into_iter().map(&read))).flat_map(stream::iter).boxed()
+        in_groups(entries, MAX_CONCURRENT_KEYS, read).boxed()
     }
 
     /// Calls `visit` with the records of each key that any region has, if `is_wanted` accepts it.

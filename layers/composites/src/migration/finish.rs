@@ -5,6 +5,7 @@ use std::{future::ready, time::Duration};
 use futures_util::stream::{Stream, StreamExt, TryStreamExt};
 use leasehold_core::{
     Attributes, Capability, Entry, Error, ErrorKind, GetOptions, Key, ListOptions, Metadata, Result, Version,
+    job::MAX_CONCURRENT_KEYS,
     safety::{Gate, GateOptions, Phase, Role},
 };
 use parking_lot::Mutex;
@@ -12,7 +13,7 @@ use parking_lot::Mutex;
 use super::{copy::CopyStats, stores::Stores};
 use crate::{
     marks::{MARK_BYTES, is_mark},
-    pass::{MAX_CONCURRENT_KEYS, visit_all},
+    pass::visit_all,
 };
 
 /// The conditions under which a migration can end.

@@ -6,12 +6,14 @@ use std::{
 };
 
 use futures_util::{future::try_join, stream::TryStreamExt};
-use leasehold_core::{Entry, Key, ListOptions, Prefix, Result, pair_lists};
+use leasehold_core::{
+    Entry, Key, ListOptions, Prefix, Result,
+    job::{MAX_CONCURRENT_KEYS, Memory},
+    pair_lists,
+};
 
 use super::stores::Stores;
-use crate::{
-    overlay::EntryPair, pass::MAX_CONCURRENT_KEYS, phase_record::PhaseRecord, same_value::has_same_content,
-};
+use crate::{overlay::EntryPair, phase_record::PhaseRecord, same_value::has_same_content};
 
 /// The number of keys of each kind that are returned.
 const MAX_REPORTED_KEYS: usize = 100;
@@ -101,7 +103,8 @@ impl Stores {
         let comparison = Comparison { reads_copies: reads_copies && !has_ended, has_ended, since };
         let [old, new] =
             [&self.overlay.old, &self.overlay.new].map(|store| store.list(ListOptions::default()));
-        let findings = pair_lists(old, new).map_ok(|pair| self.compare(pair, comparison));
+        let memory = Memory::default();
+        let findings = pair_lists(old, new).map_ok(|pair| self.compare(pair, comparison, &memory));
         let findings = findings.try_buffered(MAX_CONCURRENT_KEYS);
         findings.try_fold(Verification::default(), |sum, finding| ready(Ok(sum.add(finding)))).await
     }
@@ -126,12 +129,12 @@ impl Stores {
         Ok(stored.and_then(|stored| stored.modified))
     }
 
-    async fn compare(&self, pair: EntryPair, comparison: Comparison) -> Result<Finding> {
+    async fn compare(&self, pair: EntryPair, comparison: Comparison, memory: &Memory) -> Result<Finding> {
         match pair {
             (Some(entry), _) | (_, Some(entry)) if self.reserved.contains(&entry.key) => {
                 Ok(Finding::Unrelated)
             }
-            (Some(old), Some(_)) => self.compare_both(old, comparison).await,
+            (Some(old), Some(_)) => self.compare_both(old, comparison, memory).await,
             // Before the end, the value is copied like all others.
             (Some(old), None) if comparison.has_ended && comparison.is_late(&old) => {
                 Ok(Finding::ChangedInOld(old.key))
@@ -148,7 +151,7 @@ impl Stores {
         }
     }
 
-    async fn compare_both(&self, mut old: Entry, comparison: Comparison) -> Result<Finding> {
+    async fn compare_both(&self, mut old: Entry, comparison: Comparison, memory: &Memory) -> Result<Finding> {
         let Some(new) = self.overlay.new.head(&old.key).await? else { return Ok(Finding::Skipped) };
         let (is_late, overlay) = (comparison.is_late(&old), &self.overlay);
         if overlay.attributes.copied_from(&new.attributes).is_none() && !is_late {
@@ -156,8 +159,10 @@ impl Stores {
         }
         overlay.translate_old(&mut old.metadata);
         let is_current = overlay.is_copy_of(&new, &old.metadata.version);
-        let is_equal = (is_current && !comparison.reads_copies)
-            || has_same_content(&*overlay.old, &*overlay.new, &old.key).await?;
+        let is_equal = (is_current && !comparison.reads_copies) || {
+            let _memory = memory.reserve(old.metadata.size + new.size).await;
+            has_same_content(&*overlay.old, &*overlay.new, &old.key).await?
+        };
         if is_equal {
             return Ok(if is_late { Finding::CopiedLate } else { Finding::Equal });
         }

@@ -18,7 +18,7 @@ use super::{
     read_order::ReadOrder, read_replica::ReadRequest, write_once::is_write_once,
 };
 use crate::{
-    pass::MAX_CONCURRENT_KEYS,
+    pass::MAX_CONCURRENT_WRITES,
     reserved_attributes::{ATTRIBUTE_BYTES, ReservedAttributes},
     reserved_keys::{FOLDER, ReservedKeys},
 };
@@ -157,7 +157,7 @@ impl MirrorAdapter {
                 replica.due.wait_until_unclaimed(&key).await;
             }
         });
-        keys.buffer_unordered(MAX_CONCURRENT_KEYS).collect::<()>().await;
+        keys.buffer_unordered(MAX_CONCURRENT_WRITES).collect::<()>().await;
         // The replica can be a mirror itself, which copies in the background, too.
         if replica.gate.is_open() {
             _ = replica.store.flush().await;
@@ -283,13 +283,13 @@ impl StorageAdapter for MirrorAdapter {
             return match options.atomic {
                 true => operations.iter().map(|_| Err(refused.clone().with_operation("batch"))).collect(),
                 // Only some of the operations fail.
-                false => batch_by_key(self, operations, options, MAX_CONCURRENT_KEYS).await,
+                false => batch_by_key(self, operations, options, MAX_CONCURRENT_WRITES).await,
             };
         }
         // Each value can come from another store, or must reach the replicas first.
         let reads_singly = self.reads.is_some() || operations.iter().any(|it| self.is_unconfirmed(it.key()));
         if reads_singly && !options.atomic && keys.iter().all(Option::is_none) {
-            return batch_by_key(self, operations, options, MAX_CONCURRENT_KEYS).await;
+            return batch_by_key(self, operations, options, MAX_CONCURRENT_WRITES).await;
         }
         // A sync would take the deletes that this process has forgotten for lost values.
         if operations.iter().any(|operation| matches!(operation, Operation::Delete(..))) {
@@ -300,7 +300,7 @@ impl StorageAdapter for MirrorAdapter {
         let prepare = |(key, if_absent): (Key, bool)| self.prepare(key, if_absent);
         let written: Vec<_> = keys.iter().flatten().cloned().collect();
         let written: Vec<_> =
-            stream::iter(written).map(prepare).buffered(MAX_CONCURRENT_KEYS).collect().await;
+            stream::iter(written).map(prepare).buffered(MAX_CONCURRENT_WRITES).collect().await;
         let mut pending = WrittenKeys { keys: &written, replicas: &self.replicas, is_acknowledged: false };
         let mut results = self.home.batch(operations, options).await;
         pending.is_acknowledged = results.iter().all(Result::is_ok);

@@ -6,10 +6,11 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use futures_util::future::{FutureExt, join};
+use futures_util::future::{FutureExt, OptionFuture, join};
 use leasehold_core::{
     Capability, Environment, Error, ErrorKind, GetOptions, GetResult, Key, Metadata, Object, PatternMap,
     Precondition, PutOptions, Result, StorageAdapter, Store,
+    job::Memory,
     safety::{Evidence, Gate},
 };
 use leasehold_formats::KnownKey;
@@ -104,12 +105,22 @@ pub(super) struct CopyRules<'a> {
     pub(super) replaces_foreign: bool,
     /// The time at which the read of the primary began, if the replica must record it.
     pub(super) read_at: Option<SystemTime>,
+    /// The memory of the sync, and the size with which it has listed the value.
+    pub(super) memory: Option<(&'a Memory, u64)>,
 }
 
 impl<'a> CopyRules<'a> {
     pub(super) fn of_pass(gate: &'a Gate, options: MirrorOptions) -> Self {
         let MirrorOptions { accepts_older_home: accepts_older, replaces_foreign, .. } = options;
-        Self { gate, own_write: None, accepts_older, is_repair: false, replaces_foreign, read_at: None }
+        Self {
+            gate,
+            own_write: None,
+            accepts_older,
+            is_repair: false,
+            replaces_foreign,
+            read_at: None,
+            memory: None,
+        }
     }
 
     pub(super) fn of_repair(gate: &'a Gate, options: MirrorOptions) -> Self {
@@ -200,6 +211,7 @@ impl Replica {
             is_repair: false,
             replaces_foreign: false,
             read_at: None,
+            memory: None,
         };
         self.copy_with(key, stored, rules).await?;
         self.due.activity.advance(self.environment.clock.monotonic());
@@ -267,10 +279,15 @@ impl Replica {
                 Replaced::Copy(copied) if !rules.is_repair || written.is_some() => Some(copied.clone()),
                 _ => None,
             };
-            let read_at = (!self.scope.peers.is_empty()).then(|| self.environment.clock.wall());
-            let rules = CopyRules { read_at, ..rules };
             let expects_change = attempt == 0 && rules.own_write.is_some();
-            let home = match self.read_home(key, trusted, expects_change).await? {
+            if !expects_change && self.has_same_metadata(key, trusted.as_ref()).await? {
+                return Ok(so_far);
+            }
+            let _memory = OptionFuture::from(rules.memory.map(|(memory, size)| memory.reserve(size))).await;
+            let read_at = (!self.scope.peers.is_empty()).then(|| self.environment.clock.wall());
+            // The keys that must be copied before this one cannot wait for its memory.
+            let rules = CopyRules { read_at, memory: None, ..rules };
+            let home = match self.read_home(key, trusted).await? {
                 GetResult::NotModified => return Ok(so_far),
                 GetResult::NotFound if written.is_some() && replaced == Replaced::Nothing => {
                     return Ok(so_far);
@@ -386,20 +403,20 @@ impl Replica {
         Stored::read(stored, &self.attributes)
     }
 
+    /// Returns `true` if a primary without unique versions still has the value that was `copied`.
+    ///
+    /// Its version can be derived from the content alone, so the attributes are compared, too.
+    async fn has_same_metadata(&self, key: &Key, copied: Option<&Metadata>) -> Result<bool> {
+        Ok(copied.is_some()
+            && !self.has_unique_versions()
+            && self.head_at_home(key).await?.as_ref() == copied)
+    }
+
     /// Reads the value in the primary unless it is the one that was `copied`.
-    async fn read_home(
-        &self,
-        key: &Key,
-        copied: Option<Metadata>,
-        expects_change: bool,
-    ) -> Result<GetResult> {
+    async fn read_home(&self, key: &Key, copied: Option<Metadata>) -> Result<GetResult> {
         let Some(copied) = copied else { return self.home.get(key, GetOptions::default()).await };
         if self.has_unique_versions() {
             return self.home.get(key, GetOptions::default().if_none_match(copied.version)).await;
-        }
-        // The version can be derived from the content alone. The attributes may have changed.
-        if !expects_change && self.head_at_home(key).await?.as_ref() == Some(&copied) {
-            return Ok(GetResult::NotModified);
         }
         match self.home.get(key, GetOptions::default()).await? {
             GetResult::Found(object) if object.metadata == copied => Ok(GetResult::NotModified),

@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::{copy::Replica, due_keys::PAUSES, options::MirrorOptions, own_write::OwnWrite};
-use crate::pass::MAX_CONCURRENT_KEYS;
+use crate::pass::MAX_CONCURRENT_WRITES;
 
 /// The time for which a flush leaves the due keys to the task of another runtime, which may be idle.
 const HEAD_START: Duration = Duration::from_secs(1);
@@ -113,7 +113,7 @@ async fn copy_due_keys(replica: Arc<Replica>) {
     let due = stream::unfold(&replica, async |replica| {
         Some((replica.due.next(&*replica.environment.clock).await, replica))
     });
-    due.for_each_concurrent(MAX_CONCURRENT_KEYS, |claim| replica.copy_due_key(claim)).await;
+    due.for_each_concurrent(MAX_CONCURRENT_WRITES, |claim| replica.copy_due_key(claim)).await;
 }
 
 /// Runs a sync after more keys were due than are remembered. Until then, reads use the primary.

@@ -20,7 +20,7 @@ use leasehold_formats::{
 };
 
 use super::copy::{Copied, CopyRules, Replaced, Replica};
-use crate::pass::visit_all;
+use crate::pass::copy_all;
 
 /// The place of a key in the order. A manifest is the root of a partition, or a catalog.
 #[derive(Debug, PartialEq, Eq)]
@@ -97,7 +97,7 @@ impl Replica {
                 copied => copied.map(drop),
             }
         };
-        visit_all(missing, copy).await
+        copy_all(missing, copy).await
     }
 }
 

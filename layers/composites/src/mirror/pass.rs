@@ -8,6 +8,7 @@ use std::sync::{
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Capability, DeleteOptions, Key, Metadata, OmittedNames, Precondition, PutOptions, Result,
+    job::Memory,
     safety::{Evidence, LayerRecord},
 };
 use parking_lot::Mutex;
@@ -61,6 +62,7 @@ impl MirrorStats {
 struct Pass<'a> {
     replica: &'a Arc<Replica>,
     rules: CopyRules<'a>,
+    memory: Memory,
     clock: HomeClock<'a>,
     /// The number of syncs before this one that have compared all keys.
     scans: u64,
@@ -92,6 +94,7 @@ impl Replica {
         let pass = Pass {
             replica: &self,
             rules: CopyRules::of_pass(&gate, options),
+            memory: Memory::default(),
             clock: HomeClock::read(&self.link).await?,
             scans: record.scans(),
             stats,
@@ -189,6 +192,8 @@ impl Pass<'_> {
     /// entries stay the same.
     async fn compare(&self, pair: &Pair) -> Result<(Copied, Option<Metadata>)> {
         let (replica, Pair { key, home, stored: listed }) = (self.replica, pair);
+        let size = home.iter().chain(listed).map(|listed| listed.size).max().unwrap_or(0);
+        let rules = CopyRules { memory: Some((&self.memory, size)), ..self.rules };
         // A list may show another time than `head`, so the next list is more like this one.
         let as_listed = |stored: Metadata| listed.clone().filter(|listed| listed.version == stored.version);
         if listed.is_some()
@@ -202,7 +207,7 @@ impl Pass<'_> {
                         && replica.home.capabilities().supports(Capability::ExactListSizes)
                         && Box::pin(starts_with(&*replica.home, &*replica.store, key)).await?
                     {
-                        let repair = CopyRules { is_repair: true, ..self.rules };
+                        let repair = CopyRules { is_repair: true, ..rules };
                         return Ok((Box::pin(replica.copy_unless_older(key, repair)).await?, None));
                     }
                     return Ok((Copied::Unchanged, as_listed(stored)));
@@ -226,7 +231,7 @@ impl Pass<'_> {
         // This must be decided before the primary is read.
         let settled =
             home.as_ref().filter(|home| self.clock.is_settled(home) && !self.rules.gate.is_dry_run());
-        let copied = replica.copy_unless_older(key, self.rules).await?;
+        let copied = replica.copy_unless_older(key, rules).await?;
         let Some(home) = settled else { return Ok((copied, None)) };
         let stored = replica.store.head(key).await?.filter(|stored| self.is_copy_of(stored, home));
         Ok((copied, if copied == Copied::Unchanged { stored.and_then(as_listed) } else { stored }))

@@ -18,7 +18,11 @@ use super::{
     source_mark::{Stored, absent_at, read_time},
     verify::MAX_REPORTED_KEYS,
 };
-use crate::{pass::visit_all, put_copy::put_copy, same_value::read_digest};
+use crate::{
+    pass::{copy_all, visit_all},
+    put_copy::put_copy,
+    same_value::read_digest,
+};
 
 /// The progress or the result of [`RestorePlan::run`](super::RestorePlan::run).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -217,7 +221,7 @@ impl Sources {
                 }
                 Ok(())
             };
-            visit_all(replica.stored_entries(), restore).await?;
+            copy_all(replica.stored_entries(), restore).await?;
         }
         Ok(())
     }
@@ -240,12 +244,12 @@ impl Sources {
                 Ok(())
             }
         };
-        visit_all(first.home.list(ListOptions::default()), compare).await?;
+        copy_all(first.home.list(ListOptions::default()), compare).await?;
         for replica in &self.0 {
             let deleted = replica.stored_entries().try_filter_map(|entry| async move {
                 Ok(first.home.head(&entry.key).await?.is_none().then_some(entry))
             });
-            visit_all(deleted, compare).await?;
+            copy_all(deleted, compare).await?;
         }
         Ok(changed.into_inner())
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::{future::try_join, stream::TryStreamExt};
 use leasehold_core::{
     Backend, Capability, ErrorKind, GetOptions, GetResult, Key, Metadata, OmittedNames, Precondition,
-    PutOptions, Result, Store, Version,
+    PutOptions, Result, Store, Version, job::Memory,
 };
 use parking_lot::Mutex;
 
@@ -82,7 +82,7 @@ impl Replica {
             CheckMode::Versions | CheckMode::Contents => None,
         };
         let rules = gate.as_ref().map(|(gate, options)| CopyRules::of_repair(gate, *options));
-        let omitted = OmittedNames::default();
+        let (replica, omitted, memory) = (&self, OmittedNames::default(), &Memory::default());
         let location = match mode {
             CheckMode::Versions => self.link.report().await?.index,
             CheckMode::Contents | CheckMode::Heal(_) => IndexLocation::default(),
@@ -102,7 +102,12 @@ impl Replica {
             let (files, others): (Vec<_>, Vec<_>) = unchanged.into_iter().partition(is_file);
             check.lock().compared += others.len() as u64;
             visit_pairs(files, |pair| self.check_mark(pair.key, all, check)).await?;
-            visit_pairs(unknown, |pair| self.check_key(pair.key, mode, rules, all, check)).await?;
+            let check_key = |Pair { key, home, stored }| async move {
+                let sizes = home.iter().chain(&stored).map(|listed| listed.size).sum();
+                let _memory = memory.reserve(if let CheckMode::Versions = mode { 0 } else { sizes }).await;
+                replica.check_key(key, mode, rules, all, check).await
+            };
+            visit_pairs(unknown, check_key).await?;
         }
         check.lock().omitted += omitted.count();
         match gate {

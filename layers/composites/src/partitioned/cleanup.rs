@@ -2,6 +2,7 @@
 
 use leasehold_core::{
     Capability, DeleteOptions, Entry, Key, Metadata, Result,
+    job::Memory,
     safety::{Evidence, Gate},
 };
 use parking_lot::Mutex;
@@ -17,12 +18,14 @@ impl PartitionedStore {
         gates: &[Gate],
         stats: &Mutex<MoveStats>,
     ) -> Result<()> {
+        let memory = &Memory::default();
         for (index, gate) in gates.iter().enumerate() {
             let delete = |entry: Entry| async move {
                 let placement = table.placement(&entry.key);
                 if placement.copied_from() != Some(index) {
                     return Ok(());
                 }
+                let _memory = memory.reserve(entry.metadata.size).await;
                 self.check_table(table).await?;
                 self.delete_original(table, &entry.key, gate, stats).await
             };

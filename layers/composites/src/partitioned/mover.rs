@@ -6,7 +6,7 @@ use futures_util::{
     future::ready,
     stream::{BoxStream, StreamExt, TryStreamExt},
 };
-use leasehold_core::{Entry, Error, ErrorKind, Json, ListOptions, Result, safety::Gate};
+use leasehold_core::{Entry, Error, ErrorKind, Json, ListOptions, Result, job::Memory, safety::Gate};
 use parking_lot::Mutex;
 
 use super::{
@@ -207,11 +207,13 @@ impl PartitionedStore {
     }
 
     pub(super) async fn copy(&self, table: &LeasedTable, stats: &Mutex<MoveStats>) -> Result<()> {
+        let memory = &Memory::default();
         for source in table.sources() {
             let copy = |entry: Entry| async move {
                 let placement = table.placement(&entry.key);
                 // In an earlier phase, a process could still write to the source.
                 if placement.source() == Some(source) && placement.accepts_writes() {
+                    let _memory = memory.reserve(entry.metadata.size).await;
                     self.check_table(table).await?;
                     if placement.overlay.copy_value(&entry.key).await?.is_some() {
                         stats.lock().copied += 1;

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     agreement::{MemberChange, find, inner_store, refuse_inner_store},
-    pass::visit_all,
+    pass::{copy_all, visit_all},
     put_copy::put_copy,
     reserved_keys::{FOLDER, ReservedKeys, is_origin},
     same_value::has_same_content,
@@ -154,7 +154,7 @@ impl RouteChange {
                 true => store.delete(entry.key).await,
                 false => self.copy(entry.key).await,
             };
-            visit_all(self.leaving(index), copy).await?;
+            copy_all(self.leaving(index), copy).await?;
         }
         for store in &self.stores.new.stores {
             store.flush().await?;
@@ -164,7 +164,7 @@ impl RouteChange {
             let decider = &self.stores.new.stores[0];
             let gate = Gate::replace_decider(decider, source, "routes", GateOptions::default()).await?;
             let delete = |entry: Entry| self.delete(entry.key, &gate);
-            visit_all(self.leaving(index), delete).await?;
+            copy_all(self.leaving(index), delete).await?;
             source.flush().await?;
         }
         self.stores.commit(change).await?;

@@ -7,6 +7,7 @@ mod recover;
 
 use leasehold_core::{
     Error, Key, Result, Store,
+    job::Memory,
     safety::{Identity, UNFINISHED_RESTORE, check_outlasts},
 };
 use parking_lot::Mutex;
@@ -52,6 +53,7 @@ pub struct TierChange {
     accepts_empty_cold: bool,
     is_read_only: bool,
     report: Mutex<TierChangeReport>,
+    memory: Memory,
 }
 
 #[derive(Debug)]
@@ -92,6 +94,7 @@ pub struct TierChangeReport {
 struct Run<'a> {
     tiers: &'a Tiers,
     report: &'a Mutex<TierChangeReport>,
+    memory: &'a Memory,
     is_dry_run: bool,
     prefers_cold: bool,
     is_read_only: bool,
@@ -136,6 +139,7 @@ impl TierChange {
             prefers_cold: false,
             accepts_empty_cold: false,
             is_read_only: false,
+            memory: Memory::default(),
             report: Mutex::default(),
         }
     }
@@ -255,8 +259,8 @@ impl TierChange {
     }
 
     fn start<'a>(&'a self, tiers: &'a Tiers, is_dry_run: bool) -> Run<'a> {
-        let Self { report, prefers_cold, is_read_only, .. } = self;
-        Run { tiers, report, is_dry_run, prefers_cold: *prefers_cold, is_read_only: *is_read_only }
+        let Self { report, memory, prefers_cold, is_read_only, .. } = self;
+        Run { tiers, report, memory, is_dry_run, prefers_cold: *prefers_cold, is_read_only: *is_read_only }
     }
 }
 

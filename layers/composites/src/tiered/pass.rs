@@ -4,7 +4,9 @@ use std::time::{Duration, SystemTime};
 
 use fastbloom::AtomicBloomFilter;
 use leasehold_core::{
-    Entry, ListOptions, Prefix, Result, metric,
+    Entry, ListOptions, Prefix, Result,
+    job::Memory,
+    metric,
     safety::{GateOptions, InternalFolder, SNAPSHOT_HISTORY},
 };
 use parking_lot::Mutex;
@@ -56,6 +58,7 @@ pub(super) struct Pass<'a> {
     spill_time: Option<SystemTime>,
     /// The time on the monotonic clock at which the next value can be moved.
     next_move: Mutex<Duration>,
+    memory: Memory,
 }
 
 impl<'a> Pass<'a> {
@@ -68,6 +71,7 @@ impl<'a> Pass<'a> {
             read_keys: None,
             spill_time: None,
             next_move: Mutex::default(),
+            memory: Memory::default(),
         }
     }
 
@@ -173,6 +177,7 @@ impl<'a> Pass<'a> {
         let mut size = metadata.size;
         if !self.options.is_dry_run {
             self.wait_for_rate(size).await;
+            let _memory = self.memory.reserve(size).await;
             let Some(mark) = self.tiers.move_out(&key).await? else { return Ok(()) };
             self.tally.toggle(&key, &mark.name);
             size = mark.size;

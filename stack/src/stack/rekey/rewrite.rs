@@ -3,7 +3,7 @@
 //! No layer above it takes part. So a value keeps its compression, its fencing token and its state
 //! in a transaction, byte for byte.
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::{
     future::{join_all, ready},
@@ -11,6 +11,7 @@ use futures_util::{
 };
 use leasehold_core::{
     BoxStream, Capability, Entry, Error, ErrorKind, Key, Result, Store,
+    job::{MAX_CONCURRENT_KEYS, Memory, in_groups},
     safety::{FOLDER, Frame, KeyId, Origin, find_record},
 };
 use leasehold_formats::atomic;
@@ -18,7 +19,7 @@ use leasehold_layers::{KeyRing, Verify};
 
 use super::{
     RekeyReport, if_readable, is_in_trash, is_retirement,
-    scan::{MAX_CONCURRENT_VALUES, encrypted_values, is_unreadable, key_id, read_start},
+    scan::{MAX_CONCURRENT_READS, encrypted_values, is_unreadable, key_id, read_start},
 };
 
 /// The number of attempts for a value that other programs write at the same time.
@@ -42,18 +43,23 @@ pub(super) struct Rewriter<'a> {
 impl Rewriter<'_> {
     pub(super) async fn run(&self, report: &mut RekeyReport) -> Result<()> {
         self.below.require(Capability::ConditionalPut)?;
-        let mut groups = self.values().await?.chunks(MAX_CONCURRENT_VALUES);
+        let (values, memory) =
+            (encrypted_values(&self.below, self.list().await?, self.checked), &Memory::default());
+        let mut groups = values.chunks(MAX_CONCURRENT_KEYS);
         while let Some(group) = groups.next().await {
             let (mut writes, mut origins) = (Vec::new(), Vec::new());
             for value in group {
-                let (key, id) = value?;
+                let (Entry { key, metadata, .. }, id) = value?;
                 match Origin::folder_of(&key) {
                     // An interrupted call can leave the origin suspended, with the current key.
                     Some(_) if Origin::is_record(&key) => origins.push((key, id)),
                     _ if id == self.current => {}
                     Some(_) => origins.push((key, id)),
                     None if is_retirement(&key) && self.keys.fingerprint(id.as_str()).is_none() => {}
-                    None => writes.push(self.rewrite(key)),
+                    None => writes.push(async move {
+                        let _memory = memory.reserve(if self.is_dry_run { 0 } else { metadata.size }).await;
+                        self.rewrite(key).await
+                    }),
                 }
             }
             for result in join_all(writes).await {
@@ -65,12 +71,6 @@ impl Rewriter<'_> {
             }
         }
         self.encrypted.flush().await
-    }
-
-    /// Returns the encrypted values, each with the id of its key.
-    async fn values(&self) -> Result<BoxStream<'_, Result<(Key, KeyId)>>> {
-        let values = encrypted_values(&self.below, self.list().await?, self.checked);
-        Ok(values.map_ok(|(entry, id)| (entry.key, id)).boxed())
     }
 
     async fn list(&self) -> Result<BoxStream<'_, Result<Entry>>> {
@@ -102,19 +102,19 @@ impl Rewriter<'_> {
             return Err(Error::invalid_input(message).with_store(&self.below));
         }
         // A value in the trash is encrypted for its former name.
-        let values =
-            self.values().await?.try_filter(move |(key, id)| ready(*id == current && !is_in_trash(key)));
-        let mut groups = values.chunks(MAX_CONCURRENT_VALUES);
-        while let Some(group) = groups.next().await {
-            let checks = group.into_iter().map(|value| async move { self.check_decrypts(value?.0).await });
-            join_all(checks).await.into_iter().collect::<Result<()>>()?;
-        }
-        Ok(())
+        let entries = self.list().await?.try_filter(|entry| ready(!is_in_trash(&entry.key)));
+        let check = |entry: Result<Entry>| async move { self.check_decrypts(entry?.key).await };
+        in_groups(entries, MAX_CONCURRENT_READS, check).boxed().try_collect().await
     }
 
+    /// Fails if a value has the id of the current key, and cannot be decrypted.
     async fn check_decrypts(&self, key: Key) -> Result<()> {
+        self.checked.fetch_add(1, Ordering::Relaxed);
         match self.encrypted.head(&key).await {
-            Err(error) if error.kind() == ErrorKind::Corrupt => {
+            Err(error)
+                if error.kind() == ErrorKind::Corrupt
+                    && key_id(&self.below, &key).await? == Some(self.current) =>
+            {
                 let message = format!(
                     "key {:?} does not decrypt all values that have its id, such as {key:?}; check that it is the key \
                      that the programs use, and if they cannot read that value either, write it again",

@@ -3,17 +3,18 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::{
-    future::{join_all, ready},
+    future::ready,
     stream::{self, StreamExt, TryStreamExt},
 };
 use leasehold_composites::MirrorStore;
 use leasehold_core::{
     BoxStream, Bytes, Entry, Error, ErrorKind, Key, Result, Store,
+    job::{MAX_CONCURRENT_KEYS, in_groups},
     safety::{Frame, KeyId, MissingKey},
 };
 
-/// The number of values that are read or written at the same time.
-pub(super) const MAX_CONCURRENT_VALUES: usize = 16;
+/// The number of values whose start is read at the same time. A rotation does that four times.
+pub(super) const MAX_CONCURRENT_READS: usize = 2 * MAX_CONCURRENT_KEYS;
 
 /// Returns those of the `entries` of `store` that are encrypted, each with the id of its key.
 pub(super) fn encrypted_values<'a>(
@@ -26,10 +27,7 @@ pub(super) fn encrypted_values<'a>(
         checked.fetch_add(1, Ordering::Relaxed);
         Ok::<_, Error>(key_id(store, &entry.key).await?.map(|id| (entry, id)))
     };
-    // All reads of a group end before the caller works. Otherwise they could time out meanwhile.
-    let groups =
-        entries.chunks(MAX_CONCURRENT_VALUES).then(move |group| join_all(group.into_iter().map(read)));
-    groups.flat_map(stream::iter).try_filter_map(|found| ready(Ok(found))).boxed()
+    in_groups(entries, MAX_CONCURRENT_READS, read).try_filter_map(|found| ready(Ok(found))).boxed()
 }
 
 /// Works like [`encrypted_values`] for the siblings of multi-primary keys, which no read returns.

@@ -45,6 +45,7 @@ impl Run<'_> {
         let (tiers, cold_key) = (self.tiers, name.cold_key(key)?);
         let Some(cold) = tiers.cold.head(&cold_key).await? else { return Ok(false) };
         if !self.is_dry_run {
+            let _memory = self.memory.reserve(cold.size).await;
             let Some(mut object) = tiers.cold.get(&cold_key, GetOptions::default()).await?.found() else {
                 return Ok(false);
             };

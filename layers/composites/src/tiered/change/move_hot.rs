@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     agreement::{Member, find},
-    pass::visit_all,
+    pass::{copy_all, visit_all},
     phase_record::PhaseRecord,
     reserved_keys::{FOLDER, is_origin},
     tiered::{Tiered, mark::Mark, tally::hash, tiers::Tiers},
@@ -47,7 +47,7 @@ impl Run<'_> {
         let before = self.fingerprint(old).await?;
         let forget = async |entry: Entry| self.forget_if_deleted(old, &entry.key).await;
         visit_all(self.entries(&tiered.hot)?, forget).await?;
-        visit_all(self.entries(old)?, async |entry| self.copy(old, &entry.key).await).await?;
+        copy_all(self.entries(old)?, async |entry| self.copy(old, &entry.key).await).await?;
         self.check_marks().await?;
         if self.fingerprint(old).await? != before {
             let message =

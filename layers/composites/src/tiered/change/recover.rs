@@ -5,6 +5,7 @@ use std::time::SystemTime;
 use futures_util::{future::try_join_all, stream::TryStreamExt};
 use leasehold_core::{
     Entry, GetOptions, Key, ListOptions, Precondition, Prefix, PutOptions, Result, Version,
+    job::MAX_CONCURRENT_KEYS,
 };
 
 use super::{
@@ -12,7 +13,7 @@ use super::{
     pairing::{Pairing, RECOVER, finish},
 };
 use crate::{
-    pass::{MAX_CONCURRENT_KEYS, visit_all},
+    pass::visit_all,
     tiered::{
         Tiered,
         cold_name::{ColdName, PREFIX},
