@@ -121,6 +121,17 @@ fn snapshot_warns_of_conflicts_and_restores_with_replace() {
 }
 
 #[test]
+fn import_with_replace_writes_new_multi_primary_keys() {
+    let regions = Regions::new(r#"write-anywhere = "carts/**","#);
+    fs::create_dir(regions.0.path().join("files")).unwrap();
+    for name in 0..20 {
+        fs::write(regions.0.path().join(format!("files/{name}")), "tea").unwrap();
+    }
+    regions.run("us", "import files --prefix carts/ --replace").expect(0);
+    assert_eq!(regions.merged("us", "carts/7"), "tea");
+}
+
+#[test]
 fn geo_set_patterns_adds_and_removes_a_pattern() {
     let regions = Regions::new("");
     regions.run("us", "put carts/ada tea").expect(0);

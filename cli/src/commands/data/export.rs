@@ -12,6 +12,7 @@ use clap::Args;
 use futures_util::{StreamExt, TryStreamExt};
 use leasehold::{
     Capability, Entry, Error, ErrorKind, Key, Object, OmittedNames, Stack, Store,
+    adapter::job::MAX_CONCURRENT_KEYS,
     log::backup::LogKey,
     safety::{Frame, InternalFolder},
 };
@@ -83,7 +84,7 @@ impl ExportArgs {
                 Transferred::with_retries(&entry.key, copy(), &copy).await
             }
         });
-        let mut totals = self.transfer.copy_all(copies).await?;
+        let mut totals = self.transfer.copy_all(copies, MAX_CONCURRENT_KEYS).await?;
         // Unlike a snapshot, an export must also work after the loss of other underlying stores.
         // The check comes last, because keys may have moved meanwhile.
         if leasehold_stack::check_is_whole(&stack)
@@ -167,10 +168,11 @@ impl ExportArgs {
         };
         let is_replaced = replaced.is_some();
         let deleted = || Error::conflict("the key was deleted meanwhile");
-        if is_replaced
-            && (lists_etags(store) && has_etag(&path, listed.clone()).await
-                || is_equal(&path, store.get(key).await?.ok_or_else(deleted)?).await?)
-        {
+        if is_replaced && lists_etags(store) && has_etag(&path, listed.clone()).await {
+            return Ok(Transferred::Unchanged);
+        }
+        let _memory = self.transfer.memory.reserve(listed.size).await;
+        if is_replaced && is_equal(&path, store.get(key).await?.ok_or_else(deleted)?).await? {
             return Ok(Transferred::Unchanged);
         }
         if is_replaced && !self.transfer.replace {

@@ -9,6 +9,8 @@ use clap::Args;
 use futures_util::{StreamExt, stream};
 use leasehold::{
     Attributes, Capability, ErrorKind, Key, Precondition, Prefix, Stack, Store,
+    adapter::{Backend, job::MAX_CONCURRENT_KEYS},
+    layers::Batch,
     safety::{Encoding, Frame, SNAPSHOT_HISTORY},
 };
 use leasehold_operations::{
@@ -21,7 +23,7 @@ use leasehold_operations::{
 use tokio::sync::Semaphore;
 use walkdir::{DirEntry, WalkDir};
 
-use self::listed::Listed;
+use self::listed::{Listed, Listing};
 use super::{
     internal_keys::ForceArg,
     partial_file,
@@ -35,11 +37,11 @@ const IS_STORE: &str = "is a store; copy its values with leasehold export or lea
 /// The reason why the directory `.leasehold` of a store is not copied.
 const HAS_LOCK_FILES: &str = "has the lock files of a store, which are not values";
 
-/// The memory for the values of all uploads, and the most that one of them needs, in bytes.
-const MAX_BUFFERED_BYTES: u32 = 64 << 20;
-const MAX_UPLOAD_BYTES: u64 = 56 << 20;
+/// The number of new small files that can wait for a commit.
+const MAX_BATCHED_FILES: usize = 1_024;
 
-static MEMORY: Semaphore = Semaphore::const_new(MAX_BUFFERED_BYTES as usize);
+/// One for each file that is being compared, read, or sent on its own.
+static COPIES: Semaphore = Semaphore::const_new(MAX_CONCURRENT_KEYS);
 
 /// Limits the warnings of files in the stored form of a layer to one.
 static STORED_FORM_WARNING: Once = Once::new();
@@ -78,12 +80,22 @@ impl ImportArgs {
         check_outside_of_stores(directory)?;
         self.transfer.warn_of_missing_slash();
         let store = open_existing_destination(context(), &Stack::from_url(url)?).await?;
-        let files = stream::iter(self.files_and_stores()).chunks(listed::MAX_FILES).then(async |files| {
-            let keys: Vec<_> = files.iter().map(|file| self.key(file.as_ref().ok()?.path()).ok()).collect();
-            stream::iter(iter::zip(files, listed::find(&store, prefix, &keys).await))
-        });
+        // A large batch would exceed the time that these layers allow for one call, or for its
+        // wait.
+        let (store, at_a_time) = match leasehold_stack::limits_calls(&stack) {
+            true => (store, MAX_CONCURRENT_KEYS),
+            false => (store.layer(Batch::group_commit()), MAX_BATCHED_FILES),
+        };
+        let groups = stream::iter(self.files_and_stores()).chunks(listed::MAX_FILES);
+        let files =
+            stream::unfold((groups, Listing::new(&store, prefix)), async |(mut groups, mut listing)| {
+                let files = groups.next().await?;
+                let keys: Vec<_> =
+                    files.iter().map(|file| self.key(file.as_ref().ok()?.path()).ok()).collect();
+                Some((stream::iter(iter::zip(files, listing.find(&keys).await)), (groups, listing)))
+            });
         let copies = files.flatten().map(|(file, listed)| self.import(&store, file, listed));
-        let copied = self.transfer.copy_all(copies).await;
+        let copied = self.transfer.copy_all(copies, at_a_time).await;
         // A layer can delay the writes before an error.
         let flushed = store.flush().await;
         let totals = copied?;
@@ -132,8 +144,15 @@ impl ImportArgs {
             }
             Ok(key) => {
                 // A put whose outcome is unknown may have been applied, so the key is read first.
-                let again = async || self.copy(store, &key, path, Listed::Unknown).await;
-                Transferred::with_retries(&key, self.copy(store, &key, path, listed), again).await
+                let again = async || Box::pin(self.copy(store, &key, path, Listed::Unknown)).await;
+                let is_missing = matches!(listed, Listed::Missing);
+                let first = async {
+                    match self.copy(store, &key, path, listed).await {
+                        Err(error) if is_missing && is_refused_condition(&error) => again().await,
+                        copied => copied,
+                    }
+                };
+                Transferred::with_retries(&key, first, &again).await
             }
             Err(reason) => Ok(Transferred::skipped(path, reason)),
         }
@@ -153,12 +172,17 @@ impl ImportArgs {
         path: &Path,
         listed: Listed,
     ) -> leasehold::Result<Transferred> {
+        let permit = COPIES.acquire().await.expect("the semaphore is never closed");
+        let is_missing = match listed {
+            Listed::Missing => true,
+            Listed::Found(value) if has_etag(path, value.clone()).await => return Ok(Transferred::Unchanged),
+            Listed::Found(_) | Listed::Unknown => false,
+        };
+        let _memory = self.transfer.memory.reserve(path.metadata().map_or(0, |file| file.len())).await;
         let mut attributes = Attributes::new();
         let compared = async {
-            match listed {
-                Listed::Missing => return Ok(None),
-                Listed::Found(value) if has_etag(path, value.clone()).await => return Ok(Some(true)),
-                Listed::Found(_) | Listed::Unknown => {}
+            if is_missing {
+                return Ok(None);
             }
             let Some(object) = store.get(key).latest().await? else { return Ok(None) };
             attributes = object.metadata.attributes.clone().for_new_content();
@@ -187,8 +211,6 @@ impl ImportArgs {
             Err(error) if error.kind() == ErrorKind::Corrupt && self.transfer.replace => true,
             Err(error) => return Err(error),
         };
-        let size = path.metadata().map_or(0, |file| file.len());
-        let _memory = MEMORY.acquire_many(size.min(MAX_UPLOAD_BYTES) as u32).await;
         let mut body = unchanged_file::body(path).await?;
         if !self.force.is_set() && Encoding::of(store) != Encoding::PLAIN {
             let frame;
@@ -208,8 +230,10 @@ impl ImportArgs {
         fit_attributes(&mut attributes, store, key);
         let bytes = body.size().unwrap_or(0);
         if !self.transfer.dry_run {
-            let is_checked =
-                !self.transfer.replace && store.capabilities().supports(Capability::ConditionalPut);
+            let is_batched = body.as_bytes().is_some() && store.adapter().backend_of(key) != Backend::Bucket;
+            let _permit = (!is_batched).then_some(permit);
+            let is_checked = (is_missing || !self.transfer.replace)
+                && store.capabilities().supports(Capability::ConditionalPut);
             let condition = if is_checked { Precondition::Absent } else { Precondition::None };
             let put = store.adapter().put(key, body, leasehold::PutOptions::of_job(condition, attributes));
             put.await.map_err(|error| match error.kind() {
@@ -249,6 +273,11 @@ impl ImportArgs {
             }
         })
     }
+}
+
+/// Returns `true` if the key of a put exists, or is one without conditions, as in several regions.
+fn is_refused_condition(error: &leasehold::Error) -> bool {
+    error.is_lost_race() || error.kind() == ErrorKind::Unsupported(Capability::ConditionalPut)
 }
 
 /// Removes the largest attributes until `store` accepts the rest, and warns of each.

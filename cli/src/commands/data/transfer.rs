@@ -15,7 +15,9 @@ use std::{
 use clap::Args;
 use futures_util::{Stream, StreamExt, TryStreamExt};
 use indicatif::HumanBytes;
-use leasehold::{Error, ErrorKind, Object, Stack, coordination::Wait, safety::Archived};
+use leasehold::{
+    Error, ErrorKind, Object, Stack, adapter::job::Memory, coordination::Wait, safety::Archived,
+};
 use leasehold_operations::{
     stores::paths::{databases, resolve},
     text::shell_word,
@@ -36,8 +38,6 @@ use crate::{
     signals::Signals,
 };
 
-/// The number of files that are copied at the same time.
-const MAX_CONCURRENT_FILES: usize = 64;
 /// The time for which a file is tried again during an outage.
 const RETRY_TIME: Duration = Duration::from_secs(60);
 
@@ -65,6 +65,8 @@ pub(super) struct TransferArgs {
     json: bool,
     #[arg(skip)]
     database_files: Vec<PathBuf>,
+    #[arg(skip)]
+    pub(super) memory: Memory,
 }
 
 /// The result for one file or key.
@@ -183,13 +185,14 @@ impl TransferArgs {
         self.database_files.iter().any(|file| file.file_name() == path.file_name() && *file == resolve(path))
     }
 
-    /// Runs the copies, and prints each one that is skipped.
+    /// Runs `at_a_time` copies, and prints each one that is skipped.
     pub(super) async fn copy_all(
         &self,
         copies: impl Stream<Item = impl Future<Output = Result<Transferred, CliError>>>,
+        at_a_time: usize,
     ) -> Result<Totals, CliError> {
         let (mut totals, mut progress) = (Totals::default(), Progress::new(None));
-        let mut copies = std::pin::pin!(copies.buffer_unordered(MAX_CONCURRENT_FILES));
+        let mut copies = std::pin::pin!(copies.buffer_unordered(at_a_time));
         let count = async {
             while let Some(transferred) = copies.try_next().await? {
                 match transferred {

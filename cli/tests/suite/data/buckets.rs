@@ -47,10 +47,12 @@ struct Bucket {
 
 impl Bucket {
     fn start() -> Self {
+        Self::start_with(|store| store.clone().layer(Md5InLists(store).into_layer()))
+    }
+
+    fn start_with(served: impl FnOnce(Store) -> Store) -> Self {
         let (runtime, store) = (Runtime::new().unwrap(), Store::new(Memory::new()));
-        let server = S3Server::new(store.clone().layer(Md5InLists(store.clone()).into_layer()))
-            .anonymous()
-            .bucket("bucket");
+        let server = S3Server::new(served(store.clone())).anonymous().bucket("bucket");
         let server = runtime.block_on(async { server.bind("127.0.0.1:0").await }).unwrap();
         let proxy = runtime.block_on(async { FaultProxy::start(server.address()) });
         Self { proxy, store, _server: server, runtime }
@@ -113,6 +115,36 @@ fn repeated_import_downloads_only_changed_files() {
     assert_eq!(import(), [40, 0, 0]);
     fs::write(directory.path().join("30"), "new").unwrap();
     assert_eq!(import(), [1, 1, 39]);
+}
+
+#[test]
+fn import_compares_a_key_that_its_list_has_missed() {
+    struct Unlisted;
+    impl Middleware for Unlisted {
+        fn list(
+            &self,
+            _: &dyn StorageAdapter,
+            _: ListOptions,
+        ) -> BoxStream<'static, leasehold::Result<Entry>> {
+            futures_util::stream::empty().boxed()
+        }
+    }
+    let (bucket, directory) =
+        (Bucket::start_with(|store| store.layer(Unlisted.into_layer())), tempfile::tempdir().unwrap());
+    for name in 10..50 {
+        fs::write(directory.path().join(name.to_string()), "file").unwrap();
+    }
+    for (key, value) in [("20", "file"), ("30", "other")] {
+        run(&mut bucket.command(&["put", key, value])).expect(0);
+    }
+    let import = |option: &str, code: i32| {
+        let totals =
+            run(&mut bucket.command(&["import", directory.path().to_str().unwrap(), "--json", option]));
+        let totals = totals.expect(code).json();
+        ["copied", "replaced", "unchanged", "skipped"].map(|name| totals[name].as_u64().unwrap())
+    };
+    assert_eq!(import("--prefix=", 1), [38, 0, 1, 1]);
+    assert_eq!(import("--replace", 0), [1, 1, 39, 0]);
 }
 
 #[test]

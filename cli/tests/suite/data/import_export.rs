@@ -71,6 +71,27 @@ fn other_content_is_only_replaced_on_request() {
 }
 
 #[test]
+fn import_of_many_files_keeps_other_values() {
+    // The values fill more than the one page that is listed.
+    let (store, directory) = (TestStore::new(), tempfile::tempdir().unwrap());
+    let write = |step: usize, content: &str| {
+        for name in (1_000..3_400).step_by(step) {
+            fs::write(directory.path().join(name.to_string()), content).unwrap();
+        }
+    };
+    let import = |code| {
+        let totals = store.run(["import", directory.path().to_str().unwrap(), "--json"]).expect(code).json();
+        ["copied", "unchanged", "skipped"].map(|name| totals[name].as_u64().unwrap())
+    };
+    write(2, "old");
+    assert_eq!(import(0), [1_200, 0, 0]);
+    write(1, "old");
+    write(600, "new");
+    assert_eq!(import(1), [1_200, 1_196, 4]);
+    assert_eq!(store.run(["get", "2800"]).expect(0).stdout, "old");
+}
+
+#[test]
 fn import_reports_what_it_skips() {
     let (store, directory) = (TestStore::new(), tempfile::tempdir().unwrap());
     fs::create_dir_all(directory.path().join("tenant/_locks")).unwrap();

@@ -1,8 +1,8 @@
-//! Finds new and equal files by a list of the store, which saves a download for each.
+//! Finds new and equal files by a list of the store, which saves a read for each.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
-use leasehold::{Key, Metadata, Store};
+use leasehold::{Capability, Key, Metadata, Store};
 
 use crate::commands::data::transfer::lists_etags;
 
@@ -14,23 +14,68 @@ const MIN_FILES: usize = 16;
 
 /// What a list has shown about a key.
 pub(super) enum Listed {
+    /// The key may have been written since, so its put needs a condition.
     Missing,
+    /// The version can be an ETag.
     Found(Metadata),
     Unknown,
 }
 
-/// Returns what a short list shows about each of `keys`, in their order.
-pub(super) async fn find(store: &Store, prefix: &str, keys: &[Option<Key>]) -> Vec<Listed> {
-    let first = keys.iter().flatten().min().filter(|_| lists_etags(store) && keys.len() >= MIN_FILES);
-    // The store may have many other keys, and the caller may lack the permission to list.
-    let entries = match first {
-        Some(first) => store.list(prefix).all().start_after(first).limit(MAX_FILES).await.ok(),
-        None => None,
-    };
-    let Some(entries) = entries else { return keys.iter().map(|_| Listed::Unknown).collect() };
-    let end = entries.get(MAX_FILES - 1).map(|entry| entry.key.clone());
-    let mut found: HashMap<_, _> = entries.into_iter().map(|entry| (entry.key, entry.metadata)).collect();
-    let is_covered = |key: &&Key| Some(*key) > first && end.as_ref().is_none_or(|end| *key <= end);
-    let mut listed = |key| found.remove(key).map_or(Listed::Missing, Listed::Found);
-    keys.iter().map(|key| key.as_ref().filter(is_covered).map_or(Listed::Unknown, &mut listed)).collect()
+/// The last page of a list, which later files use while their keys are in its range.
+pub(super) struct Listing<'a> {
+    store: &'a Store,
+    prefix: &'a str,
+    page: Option<Page>,
+}
+
+struct Page {
+    after: Key,
+    /// `None` if the store has no later keys.
+    last: Option<Key>,
+    entries: BTreeMap<Key, Metadata>,
+}
+
+impl Page {
+    fn covers(&self, key: &Key) -> bool {
+        *key > self.after && self.last.as_ref().is_none_or(|last| key <= last)
+    }
+}
+
+impl<'a> Listing<'a> {
+    pub(super) fn new(store: &'a Store, prefix: &'a str) -> Self {
+        Self { store, prefix, page: None }
+    }
+
+    /// Returns what a short list shows about each of `keys`, in their order.
+    pub(super) async fn find(&mut self, keys: &[Option<Key>]) -> Vec<Listed> {
+        let has_etags = lists_etags(self.store);
+        let has_conditions = self.store.capabilities().supports(Capability::ConditionalPut);
+        let is_worth_a_list = match &self.page {
+            None => has_etags || has_conditions,
+            // Without ETags, further pages would save no read of an existing key.
+            Some(page) => has_etags && !(has_conditions && keys.iter().flatten().all(|key| page.covers(key))),
+        };
+        if is_worth_a_list && let Some(first) = keys.iter().flatten().min() {
+            self.page = if keys.len() < MIN_FILES { None } else { self.read(first, keys.len()).await };
+        }
+        let listed = |key: &Option<Key>| match key.as_ref().zip(self.page.as_ref()) {
+            Some((key, page)) if page.covers(key) => match page.entries.get(key) {
+                None => Listed::Missing,
+                Some(value) if has_etags => Listed::Found(value.clone()),
+                Some(_) => Listed::Unknown,
+            },
+            _ => Listed::Unknown,
+        };
+        keys.iter().map(listed).collect()
+    }
+
+    /// Returns `None` after an error, because the caller may lack the permission to list.
+    async fn read(&self, after: &Key, files: usize) -> Option<Page> {
+        // Through some layers, each entry costs a read.
+        let limit = if lists_etags(self.store) { MAX_FILES } else { files };
+        let entries = self.store.list(self.prefix).all().start_after(after).limit(limit).await.ok()?;
+        let last = entries.get(limit - 1).map(|entry| entry.key.clone());
+        let entries = entries.into_iter().map(|entry| (entry.key, entry.metadata)).collect();
+        Some(Page { after: after.clone(), last, entries })
+    }
 }

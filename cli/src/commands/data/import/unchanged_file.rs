@@ -35,6 +35,9 @@ pub(super) async fn body(path: &Path) -> Result<Body> {
     }
     let body =
         Input::File(path.to_owned()).body().await.map_err(|error| Error::invalid_input(error.message))?;
+    if body.as_bytes().is_some() {
+        return seen.check().map(|()| body);
+    }
     let size = body.size();
     let chunks =
         stream::try_unfold((body.into_stream(), size, seen), |(mut chunks, left, seen)| async move {
