@@ -4,13 +4,15 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures_util::future::join;
 use leasehold::{
-    Bytes, Capability, Error, Result, Stack, Store,
+    Body, Bytes, Capability, Error, Result, Stack, Store,
+    adapter::MAX_COUNTER_BYTES,
     coordination::{Elections, Locks, Node, Ttl},
+    safety::Frame,
     store_url::StoreUrl,
 };
 use tokio::sync::{OnceCell, SetOnce, watch};
 
-use crate::{process::Process, sessions::Sessions};
+use crate::{download::Content, process::Process, sessions::Sessions};
 
 const SCHEMES: [&str; 6] = ["fs", "mem", "postgres", "postgresql", "r2", "s3"];
 /// The time between two searches for idle sessions.
@@ -66,6 +68,19 @@ impl Connection {
     pub async fn checked(&self, key: &str, value: Option<Bytes>) -> Result<Option<Vec<u8>>> {
         self.opened().await?.1.check_value(key, value.as_deref().unwrap_or_default()).await?;
         Ok(value.map(Vec::from))
+    }
+
+    /// Reads a value and its version, with the check of [`checked`](Self::checked).
+    pub async fn get(&self, key: &str) -> Result<Option<(Content, String)>> {
+        let (store, stack) = self.opened().await?;
+        let Some(object) = store.get(key).await? else { return Ok(None) };
+        let (version, (start, body)) = (object.version().to_string(), Frame::start(object.body).await?);
+        stack.check_value(key, &start).await?;
+        let body = match body.size() {
+            Some(size) if size > MAX_COUNTER_BYTES as u64 => body,
+            _ => leasehold::trim_counter(body.receive(Body::MAX_COLLECT_BYTES).await?).into(),
+        };
+        Ok(Some((Content::new(self.process, body).await?, version)))
     }
 
     async fn opened(&self) -> Result<&(Store, Stack)> {

@@ -7,8 +7,11 @@ use pyo3::{
     exceptions::PyTypeError,
     import_exception,
     prelude::*,
+    pybacked::PyBackedBytes,
     types::{PyBool, PyByteArray, PyBytes, PyMemoryView},
 };
+
+use crate::download::PART_BYTES;
 
 import_exception!(pyleasehold.errors, Conflict);
 import_exception!(pyleasehold.errors, Error);
@@ -37,7 +40,7 @@ pub fn panicked() -> leasehold::Error {
     leasehold::Error::new(ErrorKind::Unexpected, "the call panicked; this is a bug").indeterminate()
 }
 
-/// A copy of a `bytes`, a `bytearray` or a `memoryview`.
+/// The content of a `bytes`, a `bytearray` or a `memoryview`.
 pub struct Value(pub Bytes);
 
 impl FromPyObject<'_, '_> for Value {
@@ -45,7 +48,11 @@ impl FromPyObject<'_, '_> for Value {
 
     fn extract(object: Borrowed<'_, '_, PyAny>) -> PyResult<Self> {
         if let Ok(bytes) = object.cast::<PyBytes>() {
-            Ok(Self(Bytes::copy_from_slice(bytes.as_bytes())))
+            Ok(Self(match bytes.as_bytes() {
+                small if small.len() < PART_BYTES => Bytes::copy_from_slice(small),
+                // A thread that drops this needs no GIL, because the next call releases the object.
+                _ => Bytes::from_owner(PyBackedBytes::from(bytes.to_owned())),
+            }))
         } else if let Ok(array) = object.cast::<PyByteArray>() {
             Ok(Self(array.to_vec().into()))
         } else if object.is_instance_of::<PyMemoryView>() {

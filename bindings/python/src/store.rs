@@ -53,13 +53,7 @@ impl Store {
     }
 
     fn get_with_version(&self, key: String) -> PyResult<Call> {
-        self.call(|connection| async move {
-            let Some(object) = connection.store().await?.get(&key).await? else { return Ok(None) };
-            let version = object.version().to_string();
-            let value =
-                connection.checked(&key, Some(leasehold::trim_counter(object.bytes().await?))).await?;
-            Ok(value.map(|value| (value, version)))
-        })
+        self.call(|connection| async move { connection.get(&key).await })
     }
 
     fn list_own(&self, prefix: String) -> PyResult<Call> {

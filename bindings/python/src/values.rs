@@ -11,6 +11,7 @@ use crate::{
     call::Call,
     connection::Connection,
     convert::Value,
+    download::Content,
     process::{Owned, Process},
 };
 
@@ -38,13 +39,13 @@ macro_rules! with_store {
 #[pymethods]
 impl Values {
     fn get(&self, key: String) -> PyResult<Call> {
-        let Target { connection, fenced } = self.0.get()?.clone();
-        Ok(Call::new(self.0.process, async move {
-            if let Some(fenced) = fenced {
-                return Ok(fenced.get(key).await?.map(Vec::from));
-            }
-            let Some(object) = connection.store().await?.get(&key).await? else { return Ok(None) };
-            connection.checked(&key, Some(leasehold::trim_counter(object.bytes().await?))).await
+        let (process, Target { connection, fenced }) = (self.0.process, self.0.get()?.clone());
+        Ok(Call::new(process, async move {
+            let Some(fenced) = fenced else {
+                return Ok(connection.get(&key).await?.map(|(content, _)| content));
+            };
+            let Some(value) = fenced.get(key).await? else { return Ok(None) };
+            Content::new(process, value.into()).await.map(Some)
         }))
     }
 

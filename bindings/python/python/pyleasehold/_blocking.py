@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import builtins
 import functools
+import io
 import os
 from collections.abc import Callable, Coroutine
 from types import EllipsisType
@@ -157,10 +158,21 @@ class Held(BaseHeld):
             report(failure, raised)
 
 
+def _read(content: bytes | _native.Download) -> bytes:
+    if isinstance(content, bytes):
+        return content
+    # `getvalue` returns this buffer without a copy.
+    value = io.BytesIO()
+    while part := wait(content.next()):
+        value.write(part)
+    return value.getvalue()
+
+
 class _Values:
     def get(self, key: str) -> bytes | None:
         """Reads a value. Returns `None` if the key does not exist."""
-        return wait(self._values().get(key))
+        content = wait(self._values().get(key))
+        return None if content is None else _read(content)
 
     def delete(self, key: str) -> None:
         """Deletes a value. The key does not have to exist."""
@@ -238,7 +250,8 @@ class Store(BaseStore[Lock], _Values):
 
     def get_with_version(self, key: str) -> tuple[bytes, str] | None:
         """Reads a value and its version. Returns `None` if the key does not exist."""
-        return wait(self._store.get_with_version(key))
+        found = wait(self._store.get_with_version(key))
+        return None if found is None else (_read(found[0]), found[1])
 
     def list_own(self, prefix: str = "") -> builtins.list[str]:
         """Works like `list`, but leaves out the records of Leasehold even if `prefix` names them."""

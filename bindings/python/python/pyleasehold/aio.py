@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import builtins
 import functools
+import io
 import os
 import threading
 from collections.abc import Awaitable, Callable, Coroutine
@@ -169,10 +170,21 @@ class Held(BaseHeld):
             report(failure, raised)
 
 
+async def _read(content: bytes | _native.Download) -> bytes:
+    if isinstance(content, bytes):
+        return content
+    # `getvalue` returns this buffer without a copy.
+    value = io.BytesIO()
+    while part := await run(content.next()):
+        value.write(part)
+    return value.getvalue()
+
+
 class _Values:
     async def get(self, key: str) -> bytes | None:
         """Reads a value. Returns `None` if the key does not exist."""
-        return await run(self._values().get(key))
+        content = await run(self._values().get(key))
+        return None if content is None else await _read(content)
 
     async def delete(self, key: str) -> None:
         """Deletes a value. The key does not have to exist."""
@@ -247,7 +259,8 @@ class Store(BaseStore[Lock], _Values):
 
     async def get_with_version(self, key: str) -> tuple[bytes, str] | None:
         """Reads a value and its version. Returns `None` if the key does not exist."""
-        return await run(self._store.get_with_version(key))
+        found = await run(self._store.get_with_version(key))
+        return None if found is None else (await _read(found[0]), found[1])
 
     async def list_own(self, prefix: str = "") -> builtins.list[str]:
         """Works like `list`, but leaves out the records of Leasehold even if `prefix` names them."""
