@@ -4,18 +4,21 @@
 //! cargo run --manifest-path benches/command/Cargo.toml [PART]
 //! ```
 //!
-//! The parts are `lock`, `waiters`, `bucket`, `mirror`, `idle`, `s3`, `transfers` and `restore`.
+//! The parts are `lock`, `waiters`, `bucket`, `mirror`, `idle`, `s3`, `transfers`, `restore`,
+//! `import`, `scans` and `sync`.
 //!
 //! The variable `LEASEHOLD` selects the program, by default the one in `PATH`. The part `lock`
 //! needs `etcd`, `etcdctl` and `flock` in `PATH`, `s3` needs `minio`, `transfers` also `rclone`,
-//! and `restore` needs `restic`. `DISK_DIR` selects the directory in which all store their data, by
-//! default the current directory.
+//! and `restore` needs `restic`. `import` needs the feature `sqlite` and `sqlite3`, and `psql` if
+//! `POSTGRES_URL` names a database. `sync` needs `rclone` and GNU time.
+//! `DISK_DIR` selects the directory in which all store their data, by default the current one.
 
 #![expect(clippy::unwrap_used, reason = "a benchmark fails by panicking")]
 #![expect(clippy::disallowed_methods, reason = "a benchmark measures real time")]
 
 mod bucket;
 mod idle;
+mod jobs;
 mod lock;
 mod mirror;
 mod programs;
@@ -56,6 +59,15 @@ fn main() {
     }
     if is_selected("restore") {
         all_goals_met &= transfers::compare_with_restic(directory);
+    }
+    if is_selected("import") {
+        all_goals_met &= jobs::compare_imports(directory);
+    }
+    if is_selected("scans") {
+        all_goals_met &= jobs::count_round_trips(directory);
+    }
+    if is_selected("sync") {
+        all_goals_met &= jobs::compare_syncs(directory);
     }
     print_summary(all_goals_met);
 }

@@ -1,7 +1,7 @@
 //! Starts the programs that are measured.
 
 use std::{
-    fs::File,
+    fs::{self, File},
     io::Read,
     net::TcpListener,
     path::Path,
@@ -64,6 +64,32 @@ pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     while !condition() {
         assert!(start.elapsed() < WAIT_LIMIT, "timed out before {what}");
         thread::sleep(Duration::from_millis(100));
+    }
+}
+
+/// Returns the command `rclone` for the S3 server at `address`.
+pub(crate) fn rclone(address: &str) -> Command {
+    let mut command = Command::new("rclone");
+    command.args(["--config=", "--s3-provider=Minio", "--s3-no-check-bucket"]);
+    command.arg(format!("--s3-endpoint=http://{address}")).env("AWS_EC2_METADATA_DISABLED", "true");
+    command.env("RCLONE_S3_ACCESS_KEY_ID", ACCESS_KEY).env("RCLONE_S3_SECRET_ACCESS_KEY", SECRET_KEY);
+    // With this variable, rclone refuses to start its own transport.
+    command.env_remove("AWS_CA_BUNDLE");
+    command
+}
+
+/// Runs `command`, and panics with its errors if it fails.
+pub(crate) fn expect_success(command: &mut Command) {
+    let output = start(command.stdout(Stdio::null()).stderr(Stdio::piped())).wait_with_output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+/// Writes `count` files of `size` random bytes.
+pub(crate) fn write_files(directory: &Path, count: usize, size: u64) {
+    fs::create_dir_all(directory).unwrap();
+    for name in 0..count {
+        let mut random = File::open("/dev/urandom").unwrap().take(size);
+        std::io::copy(&mut random, &mut File::create(directory.join(name.to_string())).unwrap()).unwrap();
     }
 }
 

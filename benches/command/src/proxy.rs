@@ -10,7 +10,7 @@ use std::{
 
 use crate::s3_client::BUCKET;
 
-/// The time by which each request is delayed.
+/// The time by which each request is delayed by default.
 pub(crate) const DELAY: Duration = Duration::from_millis(20);
 
 /// The time by which a limited connection may catch up.
@@ -55,18 +55,19 @@ pub(crate) struct Proxy {
 impl Proxy {
     /// Starts a proxy for the server at the address `server`.
     pub(crate) fn start(server: &str) -> Self {
-        Self::start_with_rate(server, None)
+        Self::start_with(server, DELAY, None)
     }
 
-    /// Starts a proxy that limits each direction of a connection to `rate` bytes per second.
-    pub(crate) fn start_with_rate(server: &str, rate: Option<u64>) -> Self {
+    /// Starts a proxy with this `delay`, that limits each direction of a connection to `rate` bytes
+    /// per second.
+    pub(crate) fn start_with(server: &str, delay: Duration, rate: Option<u64>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let proxy = Self { address: listener.local_addr().unwrap().to_string(), counts: Arc::default() };
         let (server, counts) = (server.to_owned(), proxy.counts.clone());
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let (server, counts) = (TcpStream::connect(&server).unwrap(), counts.clone());
-                thread::spawn(move || forward(&client, &server, &counts, rate));
+                thread::spawn(move || forward(&client, &server, &counts, delay, rate));
             }
         });
         proxy
@@ -84,7 +85,13 @@ impl Proxy {
 }
 
 /// Forwards one HTTP/1.1 connection, on which requests and responses alternate.
-fn forward(client: &TcpStream, server: &TcpStream, counts: &Mutex<Counts>, rate: Option<u64>) {
+fn forward(
+    client: &TcpStream,
+    server: &TcpStream,
+    counts: &Mutex<Counts>,
+    delay: Duration,
+    rate: Option<u64>,
+) {
     // The place in its chain of the request that waits for a response.
     let in_flight = Mutex::new(None);
     let on_request = |bytes: &[u8]| {
@@ -96,7 +103,7 @@ fn forward(client: &TcpStream, server: &TcpStream, counts: &Mutex<Counts>, rate:
         let place = counts.round_trips + 1;
         drop(counts);
         *in_flight.lock().unwrap() = Some(place);
-        thread::sleep(DELAY);
+        thread::sleep(delay);
     };
     let on_response = |_: &[u8]| {
         let Some(place) = in_flight.lock().unwrap().take() else { return };

@@ -1,19 +1,13 @@
 //! Compares transfers to and from MinIO with rclone, and a restore with restic.
 
-use std::{
-    cell::Cell,
-    fs,
-    io::Read,
-    path::Path,
-    process::{Command, Stdio},
-};
+use std::{cell::Cell, fs, path::Path, process::Command};
 
 use leasehold_bench_comparison::{Comparison, Metric};
 
 use crate::{
-    programs::{Server, create_store, leasehold, start},
-    proxy::Proxy,
-    s3_client::{ACCESS_KEY, BUCKET, SECRET_KEY},
+    programs::{Server, create_store, expect_success, leasehold, rclone, write_files},
+    proxy::{DELAY, Proxy},
+    s3_client::BUCKET,
 };
 
 /// The rate of each connection to a distant bucket, in bytes per second.
@@ -22,12 +16,12 @@ const FAR_RATE: u64 = 25_000_000;
 /// Returns whether all goals are met.
 pub(crate) fn compare_with_rclone(directory: &Path) -> bool {
     let minio = Server::minio(&directory.join("transfers"));
-    let far = Proxy::start_with_rate(&minio.address, Some(FAR_RATE));
+    let far = Proxy::start_with(&minio.address, DELAY, Some(FAR_RATE));
     write_files(&directory.join("large"), 1, 320 << 20);
     write_files(&directory.join("small"), 1_000, 4 << 10);
     let mut all_goals_met = true;
     for (distance, address, goals) in
-        [("near", &minio.address, [1.0; 5]), ("far", &far.address, [0.8, 0.6, 0.7, 1.0, 0.7])]
+        [("near", &minio.address, [1.0; 6]), ("far", &far.address, [0.8, 0.6, 0.7, 1.0, 0.7, 1.0])]
     {
         let url = format!("s3://{BUCKET}/leasehold?endpoint=http://{address}");
         let works = [
@@ -40,6 +34,11 @@ pub(crate) fn compare_with_rclone(directory: &Path) -> bool {
                 "copy --transfers=32 --checksum small REMOTE/OLD",
             ),
             ("export 1,000 files", "export OUT --prefix OLD/", "copy --transfers=32 REMOTE/OLD OUT"),
+            (
+                "the same export again",
+                "export out/a --prefix OLD/",
+                "copy --transfers=32 --checksum REMOTE/OLD out/b",
+            ),
         ];
         for ((name, own, peer), goal) in works.into_iter().zip(goals) {
             let rounds = Cell::new(0);
@@ -88,28 +87,4 @@ pub(crate) fn compare_with_restic(directory: &Path) -> bool {
         })
         .goal("restic and sync", Metric::Rate, 1.0 / 0.8)
         .run()
-}
-
-fn rclone(address: &str) -> Command {
-    let mut command = Command::new("rclone");
-    command.args(["--config=", "--s3-provider=Minio", "--s3-no-check-bucket"]);
-    command.arg(format!("--s3-endpoint=http://{address}")).env("AWS_EC2_METADATA_DISABLED", "true");
-    command.env("RCLONE_S3_ACCESS_KEY_ID", ACCESS_KEY).env("RCLONE_S3_SECRET_ACCESS_KEY", SECRET_KEY);
-    // With this variable, rclone refuses to start its own transport.
-    command.env_remove("AWS_CA_BUNDLE");
-    command
-}
-
-fn expect_success(command: &mut Command) {
-    let output = start(command.stdout(Stdio::null()).stderr(Stdio::piped())).wait_with_output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-}
-
-/// Writes `count` files of `size` random bytes.
-fn write_files(directory: &Path, count: usize, size: u64) {
-    fs::create_dir_all(directory).unwrap();
-    for name in 0..count {
-        let mut random = fs::File::open("/dev/urandom").unwrap().take(size);
-        std::io::copy(&mut random, &mut fs::File::create(directory.join(name.to_string())).unwrap()).unwrap();
-    }
 }
