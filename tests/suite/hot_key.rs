@@ -180,7 +180,7 @@ async fn swaps_that_fail_wait_for_no_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn outage_ends_all_waiters_after_two_requests() {
+async fn outage_ends_all_waiters_after_one_more_read() {
     for kind in [OperationKind::Get, OperationKind::Put] {
         let Client { store, faults, calls } = far();
         faults.times(100, kind, Fault::LoseReply);
@@ -189,8 +189,18 @@ async fn outage_ends_all_waiters_after_two_requests() {
         assert!(errors.iter().all(|error| error.is_outage()));
         // Only the caller whose write was sent has an unknown outcome.
         let unknown = errors.iter().filter(|error| error.is_indeterminate()).count();
-        assert_eq!((unknown, calls.snapshot().total()), (usize::from(kind == OperationKind::Put), 2));
+        let puts = u64::from(kind == OperationKind::Put);
+        assert_eq!((unknown as u64, calls.snapshot().total()), (puts, 2 + puts));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_write_does_not_fail_updates_that_only_read() {
+    let Client { store, faults, .. } = far();
+    faults.times(100, OperationKind::Put, Fault::LoseReply);
+    let keep = (0..31).map(|_| store.update("k", |_| Change::Keep));
+    let (written, kept) = join(add_one(&store, "k"), join_all(keep)).await;
+    assert!(written.is_err() && kept.iter().all(Result::is_ok));
 }
 
 #[tokio::test(start_paused = true)]

@@ -33,6 +33,9 @@ pub(super) struct HotKey {
     requests: u64,
     /// The number and the result of the last request, if waiters can use it.
     last: Option<(u64, Result<Stored>)>,
+    /// The number of the last write if it has met an outage, and the error for the writers behind
+    /// it.
+    failed_write: Option<(u64, Error)>,
     /// The writes that increments can still join, for each sign.
     open: [Option<(Total, WeakShared<Write>)>; 2],
 }
@@ -47,6 +50,8 @@ pub(super) struct Caller {
     pub(super) place: Place<HotKey>,
     /// The number of the last request whose result this caller must not use.
     seen: u64,
+    /// The number of the last request before the arrival of this caller.
+    arrived: u64,
 }
 
 impl Caller {
@@ -75,15 +80,24 @@ impl Caller {
         });
         result
     }
-}
 
-/// Returns the error for the waiters behind a write that has met an outage. They have sent nothing.
-///
-/// Otherwise each of them would wait for the timeouts of all before it.
-pub(super) fn share_outage<T>(result: &Result<T>) -> Option<Result<Stored>> {
-    let error = result.as_ref().err().filter(|error| error.is_outage() && !error.is_conflict())?;
-    let fact = format!("an earlier write of the key has failed: {}", error.fact());
-    Some(Err(Error::new(error.kind(), fact + "; this call has written nothing, try again").retryable(true)))
+    /// Sends a write, and records an outage for the callers that wait at its start.
+    pub(super) async fn write<T>(&mut self, request: impl Future<Output = Result<T>>) -> Result<T> {
+        let result = self.send(request, |_| None).await;
+        let outage = result.as_ref().err().filter(|error| error.is_outage() && !error.is_conflict());
+        self.place.shared(|key| key.failed_write = outage.map(|error| (self.seen, error.clone())));
+        result
+    }
+
+    /// Fails if a write has met an outage while this caller waited.
+    ///
+    /// Otherwise each waiter would wait for the timeouts of all before it.
+    pub(super) fn check_earlier_write(&self) -> Result<()> {
+        let failed = self.place.shared(|key| key.failed_write.clone().filter(|(it, _)| *it > self.arrived));
+        let Some((_, error)) = failed else { return Ok(()) };
+        let fact = format!("an earlier write of the key has failed: {}", error.fact());
+        Err(Error::new(error.kind(), fact + "; this call has written nothing, try again").retryable(true))
+    }
 }
 
 impl Store {
@@ -94,7 +108,8 @@ impl Store {
             prefix => Key::from_stored(format!("{prefix}{key}")).ok()?,
         };
         let place = InternalFolder::of(&path).is_none().then(|| self.turns.enter(path))?;
-        Some(Caller { seen: place.shared(|key| key.requests), place })
+        let arrived = place.shared(|key| key.requests);
+        Some(Caller { seen: arrived, arrived, place })
     }
 
     /// Adds `delta` on a store that needs a read and a conditional write for that.
@@ -118,7 +133,7 @@ impl Store {
             }
         }
         caller.place.take_turn(&*self.environment.clock).await;
-        caller.send(self.adapter.increment(key, delta), share_outage).await
+        caller.write(self.adapter.increment(key, delta)).await
     }
 
     /// Adds `delta` to a write that is not sent yet. Returns the write, and its total so far.
@@ -154,7 +169,7 @@ impl Store {
             }
         }
         let total = lock(&total).take().expect("only this function closes the write");
-        (writer.send(self.adapter.increment(&key, total), share_outage).await.map(|sum| sum - total), total)
+        (writer.write(self.adapter.increment(&key, total)).await.map(|sum| sum - total), total)
     }
 }
 

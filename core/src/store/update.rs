@@ -5,7 +5,7 @@ use std::{fmt, pin::pin};
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::hot_key::{Caller, share_outage};
+use super::hot_key::Caller;
 use crate::{
     Backoff, Body, DeleteOptions, Error, GetOptions, IntoKey, Json, Key, Metadata, Precondition, PutOptions,
     Result, Store, trim_counter,
@@ -348,7 +348,8 @@ impl Update<'_> {
                 if reads_first && caller.place.take_turn(&*environment.clock).await {
                     return Ok(false);
                 }
-                caller.send(write, share_outage).await
+                caller.check_earlier_write().map_err(|error| error.with_context("update", &self.key))?;
+                caller.write(write).await
             }
         };
         match result {
