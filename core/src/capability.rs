@@ -98,6 +98,7 @@ pub struct Capabilities {
     is_volatile: bool,
     has_single_puts: bool,
     adds_by_swap: bool,
+    has_limited_calls: bool,
     encoding: Encoding,
     inode: Inode,
     /// The layer that removed each capability, by the number of the capability.
@@ -141,6 +142,7 @@ impl Capabilities {
             is_volatile: false,
             has_single_puts: false,
             adds_by_swap: false,
+            has_limited_calls: false,
             encoding: Encoding::PLAIN,
             inode: NO_INODE,
             removed_by: [None; Capability::ALL.len()],
@@ -195,6 +197,17 @@ impl Capabilities {
         self.adds_by_swap
     }
 
+    /// Declares that calls wait for a limit, so that [jobs](crate::job) send fewer at a time.
+    #[must_use]
+    pub const fn with_limited_calls(self) -> Self {
+        Self { has_limited_calls: true, ..self }
+    }
+
+    /// Returns `true` if the store has [declared that](Self::with_limited_calls).
+    pub const fn has_limited_calls(&self) -> bool {
+        self.has_limited_calls
+    }
+
     /// Returns the kind of a store that has these capabilities for all its keys.
     pub const fn backend(&self) -> Backend {
         match (self.has_single_puts, self.supports(Capability::AtomicBatch)) {
@@ -243,6 +256,7 @@ impl Capabilities {
             is_volatile: self.is_volatile || other.is_volatile,
             has_single_puts: self.has_single_puts && other.has_single_puts,
             adds_by_swap: self.adds_by_swap || other.adds_by_swap,
+            has_limited_calls: self.has_limited_calls || other.has_limited_calls,
             encoding: self.encoding.beside(other.encoding),
             inode: NO_INODE,
             removed_by: array::from_fn(|number| self.removed_by[number].or(other.removed_by[number])),

@@ -1,7 +1,7 @@
 //! Bounds the work of a job over many values, by keys and by bytes.
 //!
-//! Syncs, migrations, tier runs, snapshots and scans are such jobs. Each works on up to
-//! [`MAX_CONCURRENT_KEYS`] keys, and reserves [`Memory`] before it reads a whole value.
+//! Syncs, migrations, tier runs, snapshots and scans are such jobs. Each works on
+//! [`MAX_CONCURRENT_KEYS`] or [`max_keys`] keys, and reserves [`Memory`] before it reads a value.
 
 use futures_util::{
     future::join_all,
@@ -9,8 +9,10 @@ use futures_util::{
 };
 use tokio::sync::Semaphore;
 
-/// The number of keys on which a job works at the same time.
-pub const MAX_CONCURRENT_KEYS: usize = 64;
+use crate::Capabilities;
+
+/// The number of keys that a job copies between several stores at the same time.
+pub const MAX_CONCURRENT_KEYS: usize = 32;
 
 /// The memory for the values of one job, in bytes.
 const MAX_BYTES: usize = 128 << 20;
@@ -19,6 +21,13 @@ const MAX_BYTES: usize = 128 << 20;
 ///
 /// Some stores hold a larger value whole. A job then has two of them in memory.
 const MAX_VALUE_BYTES: u64 = 56 << 20;
+
+/// Returns the number of keys of one store on which a job works at the same time.
+///
+/// Behind a limit, more calls would only wait, and the last ones would be refused.
+pub const fn max_keys(capabilities: &Capabilities) -> usize {
+    if capabilities.has_limited_calls() { MAX_CONCURRENT_KEYS / 2 } else { MAX_CONCURRENT_KEYS * 2 }
+}
 
 /// The memory for the values of one job: 128 MiB, or two large values.
 #[derive(Debug)]

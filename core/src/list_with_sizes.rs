@@ -6,7 +6,7 @@ use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 
 use crate::{
     Attributes, Capability, Entry, ErrorKind, ListItem, ListOptions, Metadata, Result, StorageAdapter,
-    job::{MAX_CONCURRENT_KEYS, in_groups},
+    job::{in_groups, max_keys},
     safety::FOLDER,
 };
 
@@ -20,8 +20,8 @@ use crate::{
 ///   [`PermissionDenied`](ErrorKind::PermissionDenied), the entry keeps the size from the list.
 ///
 /// # Cost
-/// One `head` request for each entry, 64 at a time. No additional request if the adapter claims
-/// [`Capability::ExactListSizes`].
+/// One `head` request for each entry, up to 64 at a time. No additional request if the adapter
+/// claims [`Capability::ExactListSizes`].
 pub fn list_with_sizes(
     adapter: &Arc<dyn StorageAdapter>,
     options: ListOptions,
@@ -64,7 +64,7 @@ fn with_sizes<T: Send + 'static>(
     if adapter.capabilities().supports(Capability::ExactListSizes) {
         return entries;
     }
-    let adapter = adapter.clone();
+    let (keys, adapter) = (max_keys(&adapter.capabilities()), adapter.clone());
     let with_size = move |mut item: Result<T>| {
         let adapter = adapter.clone();
         async move {
@@ -78,5 +78,5 @@ fn with_sizes<T: Send + 'static>(
             Some(item)
         }
     };
-    in_groups(entries, MAX_CONCURRENT_KEYS, with_size).filter_map(std::future::ready).boxed()
+    in_groups(entries, keys, with_size).filter_map(std::future::ready).boxed()
 }

@@ -3,9 +3,9 @@
 use std::{fmt, sync::Arc};
 
 use leasehold_core::{
-    BatchOptions, Body, BoxStream, DeleteOptions, Entry, Error, GetOptions, GetResult, Key, ListItem,
-    ListOptions, Metadata, Operation, Outcome, Precondition, PutOptions, Result, StorageAdapter, Version,
-    async_trait, forward_calls, safety::InternalFolder,
+    BatchOptions, Body, BoxStream, Capabilities, DeleteOptions, Entry, Error, GetOptions, GetResult, Key,
+    ListItem, ListOptions, Metadata, Operation, Outcome, Precondition, PutOptions, Result, StorageAdapter,
+    Version, async_trait, forward_calls, safety::InternalFolder,
 };
 
 use crate::OperationKind;
@@ -78,6 +78,11 @@ pub(crate) trait Interceptor: fmt::Debug + Send + Sync + 'static {
         run: impl Future<Output = R> + Send,
     ) -> impl Future<Output = R> + Send;
 
+    /// Returns the capabilities of a store that has these below the layer.
+    fn capabilities(&self, inner: Capabilities) -> Capabilities {
+        inner
+    }
+
     /// Wraps a list. The list starts when its first entry is requested.
     fn list<T: Send + 'static>(
         &self,
@@ -106,7 +111,11 @@ fn call_on(kind: OperationKind, key: &Key) -> Call<'_> {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl<I: Interceptor> StorageAdapter for Intercepted<I> {
-    forward_calls!([capabilities, accepts_conditions, flush, watch, process_registry, backend_of] to self.inner);
+    forward_calls!([accepts_conditions, flush, watch, process_registry, backend_of] to self.inner);
+
+    fn capabilities(&self) -> Capabilities {
+        self.interceptor.capabilities(self.inner.capabilities())
+    }
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
         self.interceptor.call(call_on(OperationKind::Head, key), self.inner.head(key)).await

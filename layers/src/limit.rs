@@ -9,7 +9,9 @@ use futures_util::{
     future::{Either, select},
     stream::{self, StreamExt},
 };
-use leasehold_core::{BoxStream, Environment, Error, ErrorKind, Layer, Result, StorageAdapter};
+use leasehold_core::{
+    BoxStream, Capabilities, Environment, Error, ErrorKind, Layer, Result, StorageAdapter, job,
+};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -248,6 +250,11 @@ impl Limit {
 }
 
 impl Interceptor for Limit {
+    fn capabilities(&self, inner: Capabilities) -> Capabilities {
+        let has_few_permits = self.0.permits.is_some() && self.0.max_concurrent < job::max_keys(&inner);
+        if has_few_permits || self.0.rate.is_some() { inner.with_limited_calls() } else { inner }
+    }
+
     async fn call<R: Reply>(&self, call: Call<'_>, run: impl Future<Output = R> + Send) -> R {
         match self.acquire(call.entries.max(1), call.priority).await {
             Ok(_permit) => run.await,

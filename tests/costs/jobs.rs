@@ -44,6 +44,21 @@ pub(crate) async fn first_sync() -> Cost {
     meter.measure(async { assert!(mirror.run().await.unwrap().copied >= 1000) }).await
 }
 
+/// Syncs after a program has overwritten all values without the mirror.
+pub(crate) async fn sync_of_overwrites() -> Cost {
+    let (primary, meter) = single(Kind::Bucket);
+    let replica = meter.connect(&Server::new("replica", Kind::Bucket, primary.environment()));
+    let mirror = Mirror::new(primary.clone()).copy(replica).open().await.unwrap();
+    let sync = async |value: &'static str| {
+        let values = (0..1000).map(|number| (format!("tenants/{}/users/{number}", number % 4), value));
+        assert!(primary.put_many(values).await.iter().all(Result::is_ok));
+        sleep(HOUR).await;
+        meter.measure(async { assert!(mirror.run().await.unwrap().copied >= 1000) }).await
+    };
+    sync("old").await;
+    sync("newer").await
+}
+
 /// Lists through a layer that must read the start of each value for its size.
 pub(crate) async fn list_with_sizes(layer: impl Layer) -> Cost {
     let (store, meter) = single(Kind::Bucket);

@@ -88,6 +88,7 @@ fn measure() -> Table {
         ("a snapshot of 2,500 unchanged keys, bucket", paused(jobs::snapshot())),
         ("a sync of 2,500 unchanged keys, mirror of two buckets", paused(jobs::sync())),
         ("the first sync of 1,000 keys, mirror of two buckets", paused(jobs::first_sync())),
+        ("a sync of 1,000 overwritten keys in folders, the same", paused(jobs::sync_of_overwrites())),
         ("a list of 1,000 keys through Atomic, bucket", paused(jobs::list_with_sizes(Atomic::new()))),
         ("their exact sizes through Compress, bucket", paused(jobs::list_with_sizes(Compress::default()))),
         ("check of 500 unchanged keys and a log, mirror on S3", real_time(jobs::check())),

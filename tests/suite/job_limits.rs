@@ -1,7 +1,5 @@
 //! Jobs over many values work on many small ones at a time, and on few large ones.
 
-#![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
-
 use std::{
     sync::{
         Arc,
@@ -12,11 +10,9 @@ use std::{
 
 use futures_util::{StreamExt, TryStreamExt};
 use leasehold::{
-    BoxStream, Entry, GetOptions, GetResult, Key, ListOptions, Result, StorageAdapter, Store,
-    adapter::job::MAX_CONCURRENT_KEYS,
-    async_trait,
-    coordination::{Locks, Node},
-    layers::{FaultInjection, Limit, Migration, Mirror, Tiered},
+    BoxStream, Entry, GetOptions, GetResult, Key, ListOptions, Result, StorageAdapter, Store, async_trait,
+    coordination::{Locks, Node, TokioClock},
+    layers::{Atomic, FaultInjection, Limit, Migration, Mirror, Tiered},
     memory::Memory,
     snapshots::SnapshotRepository,
 };
@@ -68,8 +64,8 @@ async fn fill(store: &Store, values: usize) {
 
 /// Checks how many values `job` reads at a time from its first store, which it copies to the
 /// second.
-async fn assert_is_bounded(job: impl AsyncFn(Store, Store)) {
-    for (listed_size, expected) in [(5, MAX_CONCURRENT_KEYS), (8 << 20, 16), (100 << 20, 2)] {
+async fn assert_is_bounded(keys: usize, job: impl AsyncFn(Store, Store)) {
+    for (listed_size, expected) in [(5, keys), (8 << 20, 16), (100 << 20, 2)] {
         let (inner, most_reads) = (Store::new(Memory::new()), Arc::<AtomicUsize>::default());
         fill(&inner, VALUES).await;
         let source = Source { inner, listed_size, reads: 0.into(), most_reads: most_reads.clone() };
@@ -80,7 +76,7 @@ async fn assert_is_bounded(job: impl AsyncFn(Store, Store)) {
 
 #[tokio::test(start_paused = true)]
 async fn sync_is_bounded_by_keys_and_bytes() {
-    assert_is_bounded(async |primary, replica| {
+    assert_is_bounded(64, async |primary, replica| {
         let mirror = Mirror::new(primary).copy(replica).open().await.unwrap();
         assert!(mirror.run().await.unwrap().copied >= VALUES as u64);
     })
@@ -89,7 +85,7 @@ async fn sync_is_bounded_by_keys_and_bytes() {
 
 #[tokio::test(start_paused = true)]
 async fn migration_is_bounded_by_keys_and_bytes() {
-    assert_is_bounded(async |old, new| {
+    assert_is_bounded(32, async |old, new| {
         let migration = Migration::new(old, new).open().await.unwrap();
         assert_eq!(migration.copy().await.unwrap().copied, VALUES as u64);
     })
@@ -98,7 +94,7 @@ async fn migration_is_bounded_by_keys_and_bytes() {
 
 #[tokio::test(start_paused = true)]
 async fn tier_run_is_bounded_by_keys_and_bytes() {
-    assert_is_bounded(async |hot, cold| {
+    assert_is_bounded(32, async |hot, cold| {
         let tiered = Tiered::new(hot, cold).min_idle(Duration::ZERO).min_bytes(1).open().await.unwrap();
         assert_eq!(tiered.run().await.unwrap().moved, VALUES as u64);
     })
@@ -107,7 +103,7 @@ async fn tier_run_is_bounded_by_keys_and_bytes() {
 
 #[tokio::test(start_paused = true)]
 async fn snapshot_is_bounded_by_keys_and_bytes() {
-    assert_is_bounded(async |source, repository| {
+    assert_is_bounded(32, async |source, repository| {
         let snapshot = SnapshotRepository::new(repository).unwrap().create(&source).await.unwrap();
         assert_eq!(snapshot.values, VALUES as u64);
     })
@@ -115,8 +111,17 @@ async fn snapshot_is_bounded_by_keys_and_bytes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lock_is_kept_beside_a_sync_behind_a_limit() {
+async fn scan_behind_a_rate_limit_is_not_throttled() {
     let environment = TestClock::paused().environment();
+    let stored = Store::new(Memory::new()).with_environment(environment.clone());
+    fill(&stored.clone().layer(Atomic::new()), VALUES).await;
+    let limit = Limit::new().per_second(50, 1).max_wait(Duration::from_secs(1)).with_environment(environment);
+    assert_eq!(stored.layer(limit).layer(Atomic::new()).list("values/").await.unwrap().len(), VALUES);
+}
+
+#[tokio::test(start_paused = true)]
+async fn lock_is_kept_beside_a_sync_behind_a_limit() {
+    let environment = TestClock::following(TokioClock::new()).environment();
     let stored = Store::new(Memory::new()).with_environment(environment.clone());
     fill(&stored, 2_000).await;
     // A call in the queue of the sync waits longer than the time to live.

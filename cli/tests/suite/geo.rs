@@ -124,11 +124,11 @@ fn snapshot_warns_of_conflicts_and_restores_with_replace() {
 fn import_with_replace_writes_new_multi_primary_keys() {
     let regions = Regions::new(r#"write-anywhere = "carts/**","#);
     fs::create_dir(regions.0.path().join("files")).unwrap();
-    for name in 0..20 {
+    for name in 0..1_000 {
         fs::write(regions.0.path().join(format!("files/{name}")), "tea").unwrap();
     }
     regions.run("us", "import files --prefix carts/ --replace").expect(0);
-    assert_eq!(regions.merged("us", "carts/7"), "tea");
+    assert_eq!(regions.run("us", "get carts/7").expect(0).stdout, "tea");
 }
 
 #[test]

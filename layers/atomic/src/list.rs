@@ -5,7 +5,7 @@ use std::{future::ready, sync::Arc};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use leasehold_core::{
     Attributes, BoxStream, Entry, ErrorKind, ListOptions, Result,
-    job::{MAX_CONCURRENT_KEYS, in_groups},
+    job::{in_groups, max_keys},
 };
 
 use crate::{
@@ -19,10 +19,11 @@ pub(crate) fn list(storage: Arc<Storage>, options: ListOptions) -> BoxStream<'st
         if !keys::passes_through(options.prefix.as_str()) {
             storage.prepare_read().await?;
         }
-        let entries = in_groups(storage.inner.list(options), MAX_CONCURRENT_KEYS, move |entry| {
-            let storage = storage.clone();
-            async move { committed(&storage, entry).await }
-        });
+        let entries =
+            in_groups(storage.inner.list(options), max_keys(&storage.inner.capabilities()), move |entry| {
+                let storage = storage.clone();
+                async move { committed(&storage, entry).await }
+            });
         Result::<_>::Ok(entries.filter_map(|entry| ready(entry.transpose())))
     };
     stream::once(start).try_flatten().boxed()

@@ -3,21 +3,23 @@
 use std::{future::ready, sync::Arc};
 
 use futures_util::{Stream, TryFutureExt, TryStreamExt};
-use leasehold_core::{
-    Entry, Result,
-    job::{MAX_CONCURRENT_KEYS, Memory},
-    safety::Refusal,
-};
+pub(crate) use leasehold_core::job::MAX_CONCURRENT_KEYS;
+use leasehold_core::{Entry, Result, job::Memory, safety::Refusal};
 use parking_lot::Mutex;
-
-/// The number of keys on which a batch, or the replication of the writes of callers, works at the
-/// same time.
-pub(crate) const MAX_CONCURRENT_WRITES: usize = 32;
 
 /// Calls `visit` for several keys at a time, until the first error of the list or of a call.
 ///
 /// A key that the server refuses fails the scan only at its end.
-pub(crate) async fn visit_all<T, F: Future<Output = Result<()>>>(
+pub(crate) fn visit_all<T, F: Future<Output = Result<()>>>(
+    keys: impl Stream<Item = Result<T>>,
+    visit: impl FnMut(T) -> F,
+) -> impl Future<Output = Result<()>> {
+    visit_at_a_time(MAX_CONCURRENT_KEYS, keys, visit)
+}
+
+/// Works like [`visit_all`], with `limit` keys at a time.
+pub(crate) async fn visit_at_a_time<T, F: Future<Output = Result<()>>>(
+    limit: usize,
     keys: impl Stream<Item = Result<T>>,
     mut visit: impl FnMut(T) -> F,
 ) -> Result<()> {
@@ -31,7 +33,7 @@ pub(crate) async fn visit_all<T, F: Future<Output = Result<()>>>(
         }
         _ => ready(Err(error)),
     };
-    keys.try_for_each_concurrent(MAX_CONCURRENT_KEYS, |key| visit(key).or_else(defer)).await?;
+    keys.try_for_each_concurrent(limit, |key| visit(key).or_else(defer)).await?;
     refused.into_inner()
 }
 
@@ -41,11 +43,11 @@ pub(crate) async fn copy_all<F: Future<Output = Result<()>>>(
     copy: impl Fn(Entry) -> F,
 ) -> Result<()> {
     let (memory, copy) = (&Memory::default(), &copy);
-    visit_all(entries, |entry| async move {
+    let reserved = |entry: Entry| async move {
         let _memory = memory.reserve(entry.metadata.size).await;
         copy(entry).await
-    })
-    .await
+    };
+    Box::pin(visit_all(entries, reserved)).await
 }
 
 /// The counters of the last scan that was started. Clones share them.

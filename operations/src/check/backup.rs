@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::TryStreamExt;
 use leasehold_core::{
-    ByteRange, Entry, Error, ErrorKind, Result, Store, job::MAX_CONCURRENT_KEYS, safety::InternalFolder,
+    ByteRange, Entry, Error, ErrorKind, Result, Store, job::max_keys, safety::InternalFolder,
 };
 use leasehold_formats::snapshots::{FOLDER, INDEXES};
 use leasehold_snapshots::{Snapshot, SnapshotProgress, SnapshotRepository};
@@ -176,7 +176,7 @@ impl Backup {
             }
         };
         let entries = self.store.list(folder).stream();
-        entries.try_for_each_concurrent(MAX_CONCURRENT_KEYS, read).await
+        entries.try_for_each_concurrent(max_keys(&self.store.capabilities()), read).await
     }
 }
 

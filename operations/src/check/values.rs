@@ -11,7 +11,7 @@ use std::{
 use futures_util::{StreamExt, TryStreamExt};
 use leasehold_core::{
     Entry, Error, Key, OmittedNames, Result, Store,
-    job::{MAX_CONCURRENT_KEYS, Memory},
+    job::{Memory, max_keys},
     safety::{Encoding, Frame, InternalFolder, Membership, Origin, SNAPSHOT_HISTORY},
 };
 
@@ -50,7 +50,7 @@ pub(super) async fn check(
                 Ok::<_, Error>((entry.key, value))
             }
         });
-        let mut entries = entries.try_buffered(MAX_CONCURRENT_KEYS).boxed();
+        let mut entries = entries.try_buffered(max_keys(&store.capabilities())).boxed();
         while let Some((key, value)) = entries.try_next().await? {
             is_empty &= is_trace_of_job(&key);
             members.extend(Membership::namespace_of(&key).map(str::to_owned));
@@ -169,7 +169,7 @@ impl OldestAndNewest {
 pub(crate) async fn require_readable(cx: &Context, store: &Store) -> Result<()> {
     let (count, memory, entries) = (&AtomicU64::new(0), &Memory::default(), store.list("").all().stream());
     let entries = entries.try_filter(|entry| ready(!is_below_layers(&entry.key)));
-    let reads = entries.try_for_each_concurrent(MAX_CONCURRENT_KEYS, |entry| async move {
+    let reads = entries.try_for_each_concurrent(max_keys(&store.capabilities()), |entry| async move {
         read(store, &entry, memory).await.map(|_| _ = count.fetch_add(1, Relaxed))
     });
     cx.track(reads, || Progress::Keys(count.load(Relaxed), "values read"))

@@ -12,7 +12,7 @@ use clap::Args;
 use futures_util::{StreamExt, TryStreamExt};
 use leasehold::{
     Capability, Entry, Error, ErrorKind, Key, Object, OmittedNames, Stack, Store,
-    adapter::job::MAX_CONCURRENT_KEYS,
+    adapter::job::max_keys,
     log::backup::LogKey,
     safety::{Frame, InternalFolder},
 };
@@ -84,7 +84,7 @@ impl ExportArgs {
                 Transferred::with_retries(&entry.key, copy(), &copy).await
             }
         });
-        let mut totals = self.transfer.copy_all(copies, MAX_CONCURRENT_KEYS).await?;
+        let mut totals = self.transfer.copy_all(copies, max_keys(&store.capabilities())).await?;
         // Unlike a snapshot, an export must also work after the loss of other underlying stores.
         // The check comes last, because keys may have moved meanwhile.
         if leasehold_stack::check_is_whole(&stack)

@@ -9,7 +9,7 @@ use clap::Args;
 use futures_util::{StreamExt, stream};
 use leasehold::{
     Attributes, Capability, ErrorKind, Key, Precondition, Prefix, Stack, Store,
-    adapter::{Backend, job::MAX_CONCURRENT_KEYS},
+    adapter::{Backend, job::max_keys},
     layers::Batch,
     safety::{Encoding, Frame, SNAPSHOT_HISTORY},
 };
@@ -41,7 +41,7 @@ const HAS_LOCK_FILES: &str = "has the lock files of a store, which are not value
 const MAX_BATCHED_FILES: usize = 1_024;
 
 /// One for each file that is being compared, read, or sent on its own.
-static COPIES: Semaphore = Semaphore::const_new(MAX_CONCURRENT_KEYS);
+static COPIES: Semaphore = Semaphore::const_new(0);
 
 /// Limits the warnings of files in the stored form of a layer to one.
 static STORED_FORM_WARNING: Once = Once::new();
@@ -80,10 +80,12 @@ impl ImportArgs {
         check_outside_of_stores(directory)?;
         self.transfer.warn_of_missing_slash();
         let store = open_existing_destination(context(), &Stack::from_url(url)?).await?;
-        // A large batch would exceed the time that these layers allow for one call, or for its
-        // wait.
-        let (store, at_a_time) = match leasehold_stack::limits_calls(&stack) {
-            true => (store, MAX_CONCURRENT_KEYS),
+        let keys = max_keys(&store.capabilities());
+        COPIES.add_permits(keys);
+        // A large batch would exceed the limit of a call, or need a connection for each replicated
+        // key.
+        let (store, at_a_time) = match leasehold_stack::limits_calls(&stack) || !stack.members().is_empty() {
+            true => (store, keys),
             false => (store.layer(Batch::group_commit()), MAX_BATCHED_FILES),
         };
         let groups = stream::iter(self.files_and_stores()).chunks(listed::MAX_FILES);

@@ -18,7 +18,7 @@ use super::{
     region::{Region, Stored, to_map},
     replication::Replication,
 };
-use crate::pass::MAX_CONCURRENT_WRITES;
+use crate::pass::MAX_CONCURRENT_KEYS;
 
 /// One of the stores of the route of a `Geo` store. The route passes only matching keys to it.
 #[derive(Debug)]
@@ -159,7 +159,7 @@ impl StorageAdapter for AnywhereAdapter {
     }
 
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
-        batch_by_key(self, operations, options, MAX_CONCURRENT_WRITES).await
+        batch_by_key(self, operations, options, MAX_CONCURRENT_KEYS).await
     }
 
     fn accepts_conditions(&self) -> bool {

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::{runtime::Handle, task::JoinSet};
 
 use super::{record::Record, region::Region, regions::Regions, replicas::Replicas};
-use crate::{mirror::MirrorStats, pass::MAX_CONCURRENT_WRITES};
+use crate::{mirror::MirrorStats, pass::MAX_CONCURRENT_KEYS};
 
 /// The time between two attempts of a sync that finds forgotten keys.
 const PASS_PAUSE: Duration = Duration::from_secs(60);
@@ -105,13 +105,13 @@ async fn exchange(key: Key, local: &Arc<Region>, other: &Arc<Region>) -> bool {
 
 async fn send_untried_keys(local: &Arc<Region>, region: &Arc<Region>) {
     let send = |(key, _): (Key, _)| exchange(key, local, region).map(drop);
-    stream::iter(region.due.untried()).for_each_concurrent(MAX_CONCURRENT_WRITES, send).await;
+    stream::iter(region.due.untried()).for_each_concurrent(MAX_CONCURRENT_KEYS, send).await;
 }
 
 async fn send_due_keys(local: &Arc<Region>, region: &Arc<Region>) {
     let clock = &*local.environment.clock;
     let claims = stream::repeat(()).then(|()| region.due.next(clock));
-    let sends = claims.for_each_concurrent(MAX_CONCURRENT_WRITES, |claim| async move {
+    let sends = claims.for_each_concurrent(MAX_CONCURRENT_KEYS, |claim| async move {
         let is_sent = exchange(claim.key.clone(), local, region).await;
         region.due.finish(claim, is_sent, clock.monotonic());
     });

@@ -14,11 +14,11 @@ use leasehold_core::{
 };
 
 use super::{
-    activity::FLUSH_TIMEOUT, copy_task::CopyTask, own_write::OwnWrite, quorum::copy_to_quorum,
-    read_order::ReadOrder, read_replica::ReadRequest, write_once::is_write_once,
+    copy_task::CopyTask, own_write::OwnWrite, quorum::copy_to_quorum, read_order::ReadOrder,
+    read_replica::ReadRequest, write_once::is_write_once,
 };
 use crate::{
-    pass::MAX_CONCURRENT_WRITES,
+    pass::MAX_CONCURRENT_KEYS,
     reserved_attributes::{ATTRIBUTE_BYTES, ReservedAttributes},
     reserved_keys::{FOLDER, ReservedKeys},
 };
@@ -157,7 +157,7 @@ impl MirrorAdapter {
                 replica.due.wait_until_unclaimed(&key).await;
             }
         });
-        keys.buffer_unordered(MAX_CONCURRENT_WRITES).collect::<()>().await;
+        keys.buffer_unordered(MAX_CONCURRENT_KEYS).collect::<()>().await;
         // The replica can be a mirror itself, which copies in the background, too.
         if replica.gate.is_open() {
             _ = replica.store.flush().await;
@@ -283,13 +283,13 @@ impl StorageAdapter for MirrorAdapter {
             return match options.atomic {
                 true => operations.iter().map(|_| Err(refused.clone().with_operation("batch"))).collect(),
                 // Only some of the operations fail.
-                false => batch_by_key(self, operations, options, MAX_CONCURRENT_WRITES).await,
+                false => batch_by_key(self, operations, options, MAX_CONCURRENT_KEYS).await,
             };
         }
         // Each value can come from another store, or must reach the replicas first.
         let reads_singly = self.reads.is_some() || operations.iter().any(|it| self.is_unconfirmed(it.key()));
         if reads_singly && !options.atomic && keys.iter().all(Option::is_none) {
-            return batch_by_key(self, operations, options, MAX_CONCURRENT_WRITES).await;
+            return batch_by_key(self, operations, options, MAX_CONCURRENT_KEYS).await;
         }
         // A sync would take the deletes that this process has forgotten for lost values.
         if operations.iter().any(|operation| matches!(operation, Operation::Delete(..))) {
@@ -300,7 +300,7 @@ impl StorageAdapter for MirrorAdapter {
         let prepare = |(key, if_absent): (Key, bool)| self.prepare(key, if_absent);
         let written: Vec<_> = keys.iter().flatten().cloned().collect();
         let written: Vec<_> =
-            stream::iter(written).map(prepare).buffered(MAX_CONCURRENT_WRITES).collect().await;
+            stream::iter(written).map(prepare).buffered(MAX_CONCURRENT_KEYS).collect().await;
         let mut pending = WrittenKeys { keys: &written, replicas: &self.replicas, is_acknowledged: false };
         let mut results = self.home.batch(operations, options).await;
         pending.is_acknowledged = results.iter().all(Result::is_ok);
@@ -337,9 +337,7 @@ impl StorageAdapter for MirrorAdapter {
             );
         }
         if join_all(flushes).await.contains(&false) {
-            tracing::warn!(
-                "a replica lacks writes, and has made no progress for {FLUSH_TIMEOUT:?}; run a sync of {self}"
-            );
+            tracing::warn!("a replica lacks writes, and makes no progress; run a sync of {self}");
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! One replica of a primary: brings single keys up to date, and reads them.
 
 use std::{
+    collections::HashSet,
     fmt,
     sync::{Arc, Once, atomic::AtomicBool},
     time::{Duration, SystemTime},
@@ -14,6 +15,7 @@ use leasehold_core::{
     safety::{Evidence, Gate},
 };
 use leasehold_formats::KnownKey;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::{
@@ -107,6 +109,9 @@ pub(super) struct CopyRules<'a> {
     pub(super) read_at: Option<SystemTime>,
     /// The memory of the sync, and the size with which it has listed the value.
     pub(super) memory: Option<(&'a Memory, u64)>,
+    /// The folders of the replica that were found to contain no other store, since the key was
+    /// listed.
+    pub(super) own_folders: Option<&'a Mutex<HashSet<String>>>,
 }
 
 impl<'a> CopyRules<'a> {
@@ -120,6 +125,7 @@ impl<'a> CopyRules<'a> {
             replaces_foreign,
             read_at: None,
             memory: None,
+            own_folders: None,
         }
     }
 
@@ -212,6 +218,7 @@ impl Replica {
             replaces_foreign: false,
             read_at: None,
             memory: None,
+            own_folders: None,
         };
         self.copy_with(key, stored, rules).await?;
         self.due.activity.advance(self.environment.clock.monotonic());
@@ -363,7 +370,7 @@ impl Replica {
         }
         let is_kept = evidence == Evidence::Unproven;
         if is_kept {
-            self.check_is_not_nested(key).await?;
+            self.check_is_not_nested(key, rules).await?;
             if rules.own_write.is_some() && !rules.gate.is_dry_run() {
                 // The value may be of a primary that has replaced this one since the guard opened.
                 Box::pin(self.link.check_age()).await.inspect_err(|_| self.gate.close())?;

@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::{copy::Replica, due_keys::PAUSES, options::MirrorOptions, own_write::OwnWrite};
-use crate::pass::MAX_CONCURRENT_WRITES;
+use crate::pass::MAX_CONCURRENT_KEYS;
 
 /// The time for which a flush leaves the due keys to the task of another runtime, which may be idle.
 const HEAD_START: Duration = Duration::from_secs(1);
@@ -113,7 +113,7 @@ async fn copy_due_keys(replica: Arc<Replica>) {
     let due = stream::unfold(&replica, async |replica| {
         Some((replica.due.next(&*replica.environment.clock).await, replica))
     });
-    due.for_each_concurrent(MAX_CONCURRENT_WRITES, |claim| replica.copy_due_key(claim)).await;
+    due.for_each_concurrent(MAX_CONCURRENT_KEYS, |claim| replica.copy_due_key(claim)).await;
 }
 
 /// Runs a sync after more keys were due than are remembered. Until then, reads use the primary.
@@ -122,7 +122,7 @@ async fn copy_forgotten_keys(replica: Arc<Replica>) {
         replica.due.wait_until_pass_is_needed().await;
         while replica.due.has_overflowed() {
             if let Err(error) =
-                replica.clone().run_pass(MirrorOptions::default().keep_trash(), 0, &Mutex::default()).await
+                replica.clone().run_pass(MirrorOptions::default().keep_trash(), 0, 1, &Mutex::default()).await
             {
                 tracing::warn!(%error, "a sync of a mirror has failed");
             }

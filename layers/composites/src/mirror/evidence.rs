@@ -71,7 +71,7 @@ impl Replica {
         if let Some(home) = home {
             self.release_connection(key, home).await?;
         }
-        self.check_is_not_nested(key).await?;
+        self.check_is_not_nested(key, rules).await?;
         self.check_has_no_other_owner(key).await?;
         if stored.attributes.is_empty()
             && (has_same_size && has_same_content(&*self.home, &*self.store, key).await?
@@ -104,10 +104,13 @@ impl Replica {
     ///
     /// The replicated values of all mirrors have the same attribute, so a value does not show its
     /// owner.
-    pub(super) async fn check_is_not_nested(&self, key: &Key) -> Result<()> {
+    pub(super) async fn check_is_not_nested(&self, key: &Key, rules: CopyRules<'_>) -> Result<()> {
         // The records below these folders are those of this mirror, and of the stores around it.
         let folders = key.match_indices('/').map(|(slash, _)| &key[..=slash]);
         for folder in folders.filter(|folder| !folder.trim_start_matches(FOLDER).is_empty()) {
+            if rules.own_folders.is_some_and(|own| own.lock().contains(folder)) {
+                continue;
+            }
             let record =
                 async { self.store.head(&Key::from_stored(format!("{folder}{FOLDER}composite"))?).await };
             let record = match record.await {
@@ -119,6 +122,9 @@ impl Replica {
                 let message =
                     format!("{folder:?} contains another store, whose values are not changed; {MOVE_ADVICE}");
                 return Err(Error::invalid_input(message).with_context("copy", key).with_store(&self.store));
+            }
+            if let Some(own) = rules.own_folders {
+                own.lock().insert(folder.to_owned());
             }
         }
         Ok(())

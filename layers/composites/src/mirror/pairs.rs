@@ -11,7 +11,7 @@ use leasehold_core::{
 };
 
 use super::{copy::Replica, manifest::Order};
-use crate::{merge_lists::merge_lists, pass::visit_all, reserved_keys::FOLDER};
+use crate::{merge_lists::merge_lists, pass::visit_at_a_time, reserved_keys::FOLDER};
 
 /// The number of keys that are in memory at the same time. Each batch is one part of the index.
 const BATCH_KEYS: usize = 4096;
@@ -59,11 +59,12 @@ impl Replica {
     }
 }
 
-/// Calls `visit` for several pairs at a time, until the first error.
+/// Calls `visit` for `limit` pairs at a time, until the first error.
 ///
 /// The keys that the primary lacks are last. Only the others can show that the primary has gone
 /// back in time. Manifests follow the other values, or both would copy the same content.
 pub(super) async fn visit_pairs<F: Future<Output = Result<()>>>(
+    limit: usize,
     pairs: Vec<Pair>,
     visit: impl Fn(Pair) -> F,
 ) -> Result<()> {
@@ -71,7 +72,7 @@ pub(super) async fn visit_pairs<F: Future<Output = Result<()>>>(
     let is_manifest = |pair: &Pair| matches!(Order::of(&pair.key), Some(Order::Manifest { .. }));
     let (manifests, values) = at_home.into_iter().partition(is_manifest);
     for pairs in [values, manifests, others] {
-        visit_all(stream::iter(pairs).map(Ok), &visit).await?;
+        visit_at_a_time(limit, stream::iter(pairs).map(Ok), &visit).await?;
     }
     Ok(())
 }

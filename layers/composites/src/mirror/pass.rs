@@ -1,14 +1,17 @@
 //! A sync: compares the keys of a primary and of a replica, and copies those that differ.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    collections::HashSet,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Capability, DeleteOptions, Key, Metadata, OmittedNames, Precondition, PutOptions, Result,
-    job::Memory,
+    job::{MAX_CONCURRENT_KEYS, Memory, max_keys},
     safety::{Evidence, LayerRecord},
 };
 use parking_lot::Mutex;
@@ -63,6 +66,7 @@ struct Pass<'a> {
     replica: &'a Arc<Replica>,
     rules: CopyRules<'a>,
     memory: Memory,
+    max_keys: usize,
     clock: HomeClock<'a>,
     /// The number of syncs before this one that have compared all keys.
     scans: u64,
@@ -77,6 +81,7 @@ impl Replica {
     /// Compares all keys, copies those that differ, and stores what it has missed.
     ///
     /// `unmerged` is the number of failures among the multi-primary keys, which count as missed.
+    /// `replicas` is the number of syncs that run at the same time, and share the open files.
     ///
     /// # Errors
     /// The error of a list or of the deletion guard. The sync ends then. Errors of single keys are
@@ -85,16 +90,20 @@ impl Replica {
         self: Arc<Self>,
         options: MirrorOptions,
         unmerged: u64,
+        replicas: usize,
         stats: &Mutex<MirrorStats>,
     ) -> Result<()> {
         let gate = self.link.open_gate_of_sync(options).await.inspect_err(|_| self.gate.close())?;
         let record = self.link.pass_record().await?.unwrap_or_default();
         let previous = self.link.report().await?.index;
         let (overflows, omitted) = (self.due.overflows(), OmittedNames::default());
+        let capabilities = self.home.capabilities().intersection(self.store.capabilities());
+        let own_folders = Mutex::<HashSet<_>>::default();
         let pass = Pass {
             replica: &self,
-            rules: CopyRules::of_pass(&gate, options),
+            rules: CopyRules { own_folders: Some(&own_folders), ..CopyRules::of_pass(&gate, options) },
             memory: Memory::default(),
+            max_keys: (max_keys(&capabilities) / replicas).max(MAX_CONCURRENT_KEYS),
             clock: HomeClock::read(&self.link).await?,
             scans: record.scans(),
             stats,
@@ -135,6 +144,8 @@ impl Pass<'_> {
     async fn compare_all(&self, index: &mut Index<'_>, omitted: &OmittedNames) -> Result<()> {
         let mut batches = self.replica.pairs(omitted);
         while let Some(batch) = batches.try_next().await? {
+            // A store writes its record before its values. So a later check covers all listed keys.
+            self.rules.own_folders.inspect(|own| own.lock().clear());
             let last_key = batch.last().expect("a batch is not empty").key.clone();
             self.report.lock().keys += batch.iter().filter(|pair| pair.home.is_some()).count() as u64;
             let (mut equal, mut unknown) = (Vec::new(), Vec::new());
@@ -148,7 +159,7 @@ impl Pass<'_> {
             }
             self.stats.lock().compared += equal.len() as u64;
             let equal = Mutex::new(equal);
-            visit_pairs(unknown, |pair| self.visit(pair, &equal)).await?;
+            visit_pairs(self.max_keys, unknown, |pair| self.visit(pair, &equal)).await?;
             if !self.rules.gate.is_dry_run() {
                 index.append(&last_key, &equal.into_inner()).await?;
             }
@@ -282,7 +293,7 @@ impl Pass<'_> {
         if found.is_some() && self.may_be_in_peer(key).await {
             return Ok(());
         }
-        replica.check_is_not_nested(key).await?;
+        replica.check_is_not_nested(key, self.rules).await?;
         let (time, version) = (absent_at(&stored, &replica.attributes), stored.version);
         let result =
             match found {

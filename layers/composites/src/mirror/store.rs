@@ -101,8 +101,10 @@ impl MirrorStore {
             None => Ok(()),
         };
         let unmerged = counters.lock().failed + u64::from(merged.is_err());
-        let passes =
-            self.replicas.iter().map(|replica| replica.clone().run_pass(options, unmerged, &counters));
+        let passes = self
+            .replicas
+            .iter()
+            .map(|replica| replica.clone().run_pass(options, unmerged, self.replicas.len(), &counters));
         join_all(passes).await.into_iter().chain([merged]).collect::<Result<()>>()?;
         Ok(*counters.lock())
     }

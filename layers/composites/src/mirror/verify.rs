@@ -5,7 +5,8 @@ use std::sync::Arc;
 use futures_util::{future::try_join, stream::TryStreamExt};
 use leasehold_core::{
     Backend, Capability, ErrorKind, GetOptions, GetResult, Key, Metadata, OmittedNames, Precondition,
-    PutOptions, Result, Store, Version, job::Memory,
+    PutOptions, Result, Store, Version,
+    job::{MAX_CONCURRENT_KEYS, Memory},
 };
 use parking_lot::Mutex;
 
@@ -101,13 +102,13 @@ impl Replica {
             let is_file = |pair: &Pair| self.store.backend_of(&pair.key) == Backend::Other;
             let (files, others): (Vec<_>, Vec<_>) = unchanged.into_iter().partition(is_file);
             check.lock().compared += others.len() as u64;
-            visit_pairs(files, |pair| self.check_mark(pair.key, all, check)).await?;
+            visit_pairs(MAX_CONCURRENT_KEYS, files, |pair| self.check_mark(pair.key, all, check)).await?;
             let check_key = |Pair { key, home, stored }| async move {
                 let sizes = home.iter().chain(&stored).map(|listed| listed.size).sum();
                 let _memory = memory.reserve(if let CheckMode::Versions = mode { 0 } else { sizes }).await;
                 replica.check_key(key, mode, rules, all, check).await
             };
-            visit_pairs(unknown, check_key).await?;
+            visit_pairs(MAX_CONCURRENT_KEYS, unknown, check_key).await?;
         }
         check.lock().omitted += omitted.count();
         match gate {

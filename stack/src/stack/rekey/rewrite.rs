@@ -11,7 +11,7 @@ use futures_util::{
 };
 use leasehold_core::{
     BoxStream, Capability, Entry, Error, ErrorKind, Key, Result, Store,
-    job::{MAX_CONCURRENT_KEYS, Memory, in_groups},
+    job::{Memory, in_groups, max_keys},
     safety::{FOLDER, Frame, KeyId, Origin, find_record},
 };
 use leasehold_formats::atomic;
@@ -19,7 +19,7 @@ use leasehold_layers::{KeyRing, Verify};
 
 use super::{
     RekeyReport, if_readable, is_in_trash, is_retirement,
-    scan::{MAX_CONCURRENT_READS, encrypted_values, is_unreadable, key_id, read_start},
+    scan::{encrypted_values, is_unreadable, key_id, max_reads, read_start},
 };
 
 /// The number of attempts for a value that other programs write at the same time.
@@ -45,7 +45,7 @@ impl Rewriter<'_> {
         self.below.require(Capability::ConditionalPut)?;
         let (values, memory) =
             (encrypted_values(&self.below, self.list().await?, self.checked), &Memory::default());
-        let mut groups = values.chunks(MAX_CONCURRENT_KEYS);
+        let mut groups = values.chunks(max_keys(&self.below.capabilities()));
         while let Some(group) = groups.next().await {
             let (mut writes, mut origins) = (Vec::new(), Vec::new());
             for value in group {
@@ -104,7 +104,7 @@ impl Rewriter<'_> {
         // A value in the trash is encrypted for its former name.
         let entries = self.list().await?.try_filter(|entry| ready(!is_in_trash(&entry.key)));
         let check = |entry: Result<Entry>| async move { self.check_decrypts(entry?.key).await };
-        in_groups(entries, MAX_CONCURRENT_READS, check).boxed().try_collect().await
+        in_groups(entries, max_reads(&self.below), check).boxed().try_collect().await
     }
 
     /// Fails if a value has the id of the current key, and cannot be decrypted.

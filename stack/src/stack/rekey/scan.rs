@@ -9,12 +9,15 @@ use futures_util::{
 use leasehold_composites::MirrorStore;
 use leasehold_core::{
     BoxStream, Bytes, Entry, Error, ErrorKind, Key, Result, Store,
-    job::{MAX_CONCURRENT_KEYS, in_groups},
+    job::{in_groups, max_keys},
     safety::{Frame, KeyId, MissingKey},
 };
 
-/// The number of values whose start is read at the same time. A rotation does that four times.
-pub(super) const MAX_CONCURRENT_READS: usize = 2 * MAX_CONCURRENT_KEYS;
+/// Returns the number of values whose start is read at a time. A rotation does that four times.
+pub(super) fn max_reads(store: &Store) -> usize {
+    let capabilities = store.capabilities();
+    max_keys(&capabilities) * if capabilities.has_limited_calls() { 1 } else { 2 }
+}
 
 /// Returns those of the `entries` of `store` that are encrypted, each with the id of its key.
 pub(super) fn encrypted_values<'a>(
@@ -27,7 +30,7 @@ pub(super) fn encrypted_values<'a>(
         checked.fetch_add(1, Ordering::Relaxed);
         Ok::<_, Error>(key_id(store, &entry.key).await?.map(|id| (entry, id)))
     };
-    in_groups(entries, MAX_CONCURRENT_READS, read).try_filter_map(|found| ready(Ok(found))).boxed()
+    in_groups(entries, max_reads(store), read).try_filter_map(|found| ready(Ok(found))).boxed()
 }
 
 /// Works like [`encrypted_values`] for the siblings of multi-primary keys, which no read returns.

@@ -51,12 +51,13 @@ impl<'a> Listing<'a> {
         let has_etags = lists_etags(self.store);
         let has_conditions = self.store.capabilities().supports(Capability::ConditionalPut);
         let is_worth_a_list = match &self.page {
-            None => has_etags || has_conditions,
+            // Such a list can read a whole directory, or the start of each value.
+            None => has_etags || has_conditions && keys.len() == MAX_FILES,
             // Without ETags, further pages would save no read of an existing key.
             Some(page) => has_etags && !(has_conditions && keys.iter().flatten().all(|key| page.covers(key))),
         };
         if is_worth_a_list && let Some(first) = keys.iter().flatten().min() {
-            self.page = if keys.len() < MIN_FILES { None } else { self.read(first, keys.len()).await };
+            self.page = if keys.len() < MIN_FILES { None } else { self.read(first).await };
         }
         let listed = |key: &Option<Key>| match key.as_ref().zip(self.page.as_ref()) {
             Some((key, page)) if page.covers(key) => match page.entries.get(key) {
@@ -70,11 +71,9 @@ impl<'a> Listing<'a> {
     }
 
     /// Returns `None` after an error, because the caller may lack the permission to list.
-    async fn read(&self, after: &Key, files: usize) -> Option<Page> {
-        // Through some layers, each entry costs a read.
-        let limit = if lists_etags(self.store) { MAX_FILES } else { files };
-        let entries = self.store.list(self.prefix).all().start_after(after).limit(limit).await.ok()?;
-        let last = entries.get(limit - 1).map(|entry| entry.key.clone());
+    async fn read(&self, after: &Key) -> Option<Page> {
+        let entries = self.store.list(self.prefix).all().start_after(after).limit(MAX_FILES).await.ok()?;
+        let last = entries.get(MAX_FILES - 1).map(|entry| entry.key.clone());
         let entries = entries.into_iter().map(|entry| (entry.key, entry.metadata)).collect();
         Some(Page { after: after.clone(), last, entries })
     }

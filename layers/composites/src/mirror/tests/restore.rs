@@ -58,7 +58,7 @@ async fn restore_takes_the_newest_state_of_each_key() {
     home.delete("b").await.unwrap();
     home.put("d", "new").await.unwrap();
     let both = mirror(&home, &[&behind, &current]).open().await.unwrap();
-    both.replicas[1].clone().run_pass(Default::default(), 0, &Default::default()).await.unwrap();
+    both.replicas[1].clone().run_pass(Default::default(), 0, 1, &Default::default()).await.unwrap();
 
     let new = memory();
     let restored = mirror(&new, &[&behind, &current]).restore().await.unwrap();
