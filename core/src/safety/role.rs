@@ -76,7 +76,6 @@ pub enum Role {
     /// The store that has the unused values of a tiered store.
     Cold,
     /// The primary, which accepts the writes of a mirror.
-    #[doc(alias = "primary")]
     Home,
     /// A replica of a mirror. The first has the number 1.
     Replica(usize),

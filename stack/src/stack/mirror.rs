@@ -157,8 +157,10 @@ pub async fn open_stand_in(stack: &Stack) -> Result<Store> {
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) struct MirrorSettings {
     /// The store that decides all writes.
+    #[serde(rename = "home")]
     home: String,
     /// The stores that follow it.
+    #[serde(rename = "copies")]
     copies: Vec<String>,
     /// The number of replicas for which a write waits, or `true` for all. The default is `false`.
     wait_for_copies: Option<AllOrCount>,

@@ -55,7 +55,7 @@ pub(crate) struct Record {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) next_clone_id: Option<String>,
     /// The number of replicas of a primary. `None` until they are changed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(rename = "copies", default, skip_serializing_if = "Option::is_none")]
     pub(crate) copies: Option<usize>,
 }
 

@@ -107,7 +107,7 @@ impl Replica {
         if home.size > copied.size || copied.size < Frame::START_BYTES {
             return Ok(false);
         }
-        let (primary, replica) = (&self.link.home, &self.link.replica);
+        let replica = &self.link.replica;
         Ok(match Frame::of(&read_at(replica, key, 0, Frame::START_BYTES).await?) {
             None | Some(Frame::Atomic) => false,
             // A crash can leave an empty file, but `Compress` also writes an empty value as it is.
@@ -118,7 +118,7 @@ impl Replica {
             Some(_) if home.version == copied.version => false,
             Some(_) => {
                 let footer = |store| read_at(store, key, home.size - FOOTER_BYTES, FOOTER_BYTES);
-                footer(primary).await? == footer(replica).await?
+                footer(&self.link.home).await? == footer(replica).await?
                     && !has_same_content(&*self.home, &*self.store, key).await?
                     // A write between these reads has the same result.
                     && self.home.head(key).await?.is_some_and(|now| now.version == home.version)

@@ -41,8 +41,10 @@ pub(super) struct Link {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PassRecord {
     /// The random ID of the primary.
+    #[serde(rename = "home")]
     pub(super) home: String,
     /// The number of syncs in which no key failed.
+    #[serde(rename = "passes")]
     pub(super) passes: u64,
     /// The number of syncs that have compared all keys, and could not copy some.
     #[serde(default, skip_serializing_if = "Option::is_none")]

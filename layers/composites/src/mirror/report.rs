@@ -12,6 +12,7 @@ const FORMAT: u32 = 1;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PassReport {
     /// The number of counted syncs before this one. Older programs count syncs without a report.
+    #[serde(rename = "passes")]
     pub(super) passes: u64,
     /// The number of keys in the primary.
     pub(super) keys: u64,

@@ -81,13 +81,13 @@ impl Hooks for SinglePuts {
 
 #[tokio::test(start_paused = true)]
 async fn verify_notices_lost_attributes_of_files() {
-    let (home, copy, calls) = (bucket(), bucket(), Metrics::new());
+    let (home, stored, calls) = (bucket(), bucket(), Metrics::new());
     // Without times, the lists show no trace of the change below.
-    let replica = Store::new(Hooked(WithoutTimes(copy.clone()))).with_environment(environment());
+    let replica = Store::new(Hooked(WithoutTimes(stored.clone()))).with_environment(environment());
     fill(&home, 100).await;
     let mirror = open(&home.layer(calls.clone()), &replica).await;
     mirror.run().await.unwrap();
-    copy.put("k/1", "v").await.unwrap();
+    stored.put("k/1", "v").await.unwrap();
     let before = calls.snapshot();
     let check = mirror.verify().await.unwrap();
     assert_eq!((check.compared, &*check.keys), (100, &[Key::new("k/1").unwrap()][..]));
@@ -124,9 +124,9 @@ impl Hooks for WithoutTimes {
 
 #[tokio::test(start_paused = true)]
 async fn verify_of_unchanged_keys_needs_only_lists() {
-    let (home, copy, calls) = (bucket(), bucket(), Metrics::new());
+    let (home, stored, calls) = (bucket(), bucket(), Metrics::new());
     fill(&home, 2_000).await;
-    let replica = Store::new(Hooked(SinglePuts(copy.clone()))).with_environment(environment());
+    let replica = Store::new(Hooked(SinglePuts(stored.clone()))).with_environment(environment());
     let mirror = open(&home.clone().layer(calls.clone()), &replica.layer(calls.clone())).await;
     mirror.run().await.unwrap();
     let before = calls.snapshot();
@@ -136,8 +136,8 @@ async fn verify_of_unchanged_keys_needs_only_lists() {
 
     home.put("k/1", "new").await.unwrap();
     home.delete("k/2").await.unwrap();
-    copy.put("k/3", "foreign").await.unwrap();
-    copy.delete("k/4").await.unwrap();
+    stored.put("k/3", "foreign").await.unwrap();
+    stored.delete("k/4").await.unwrap();
     assert_eq!(mirror.verify().await.unwrap().different, 4);
 }
 
