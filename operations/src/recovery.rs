@@ -71,7 +71,9 @@ pub(crate) async fn note_outer_store(cx: &Context, store: &Store) {
     let Some(member) = role.known() else { return };
     let command = match member.role() {
         _ if !member.is_current() => return,
-        Role::Home | Role::Region(_) => "mirror restore --help`, because its replicas can have more values",
+        Role::Primary | Role::Region(_) => {
+            "mirror restore --help`, because its replicas can have more values"
+        }
         Role::Replica(_) => {
             "maintain` with the outermost stack file; but if its primary is lost or outdated, first see `leasehold \
              mirror restore --help`"

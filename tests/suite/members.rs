@@ -205,7 +205,7 @@ async fn only_a_new_store_of_partitions_is_created() {
 
 #[cfg(feature = "postgres")]
 #[tokio::test]
-async fn copy_in_a_database_that_is_down_does_not_stop_home() {
+async fn copy_in_a_database_that_is_down_does_not_stop_primary() {
     let host = Host::new();
     host.open(MIRROR).await;
     // No server has a socket in this directory.

@@ -409,7 +409,7 @@ async fn old_and_new_store_are_combined() {
 }
 
 #[tokio::test]
-async fn home_and_copies_are_combined() {
+async fn primary_and_copies_are_combined() {
     let text =
         "store = { home = \"mem:\", copies = [\"mem:\"], failover-reads = true, read-timeout = \"1s\" }";
     let opened = Stack::parse(text).unwrap().create().await.unwrap();

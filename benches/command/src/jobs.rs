@@ -102,9 +102,12 @@ pub(crate) fn count_round_trips(directory: &Path) -> bool {
 
 /// Measures the time and the memory of a first sync. Returns whether all goals are met.
 pub(crate) fn compare_syncs(directory: &Path) -> bool {
-    let mirror = |home: &str, copy: &str| {
-        fs::write(directory.join("sync.toml"), format!("store = {{ home = {home:?}, copies = [{copy:?}] }}"))
-            .unwrap();
+    let mirror = |primary: &str, copy: &str| {
+        fs::write(
+            directory.join("sync.toml"),
+            format!("store = {{ home = {primary:?}, copies = [{copy:?}] }}"),
+        )
+        .unwrap();
         let mut command = leasehold("sync.toml");
         command.current_dir(directory);
         command
@@ -123,9 +126,9 @@ pub(crate) fn compare_syncs(directory: &Path) -> bool {
     let is_fast = Comparison::new("first sync of 2,000 values", 1, 1)
         .contender("leasehold", |_, _| {
             let round = own_rounds.next().unwrap();
-            let [home, copy] = ["home", "copy"].map(|role| proxy.url(&format!("{role}-{round}")));
-            expect_success(mirror(&home, &copy).arg("init"));
-            expect_success(mirror(&home, &copy).args(["mirror", "run"]));
+            let [primary, copy] = ["home", "copy"].map(|role| proxy.url(&format!("{role}-{round}")));
+            expect_success(mirror(&primary, &copy).arg("init"));
+            expect_success(mirror(&primary, &copy).args(["mirror", "run"]));
         })
         .contender("rclone", |_, _| {
             let copy = format!(":s3,description=other:{BUCKET}/rclone-{}", peer_rounds.next().unwrap());
@@ -136,10 +139,10 @@ pub(crate) fn compare_syncs(directory: &Path) -> bool {
         .run();
 
     write_files(&directory.join("large"), 32, 100 << 20);
-    let [home, copy] = ["large", "large-copy"].map(|prefix| proxy.url(prefix));
-    fill(&home, "large");
-    expect_success(mirror(&home, &copy).arg("init"));
-    let peak = peak_mib(mirror(&home, &copy).args(["mirror", "run"]));
+    let [primary, copy] = ["large", "large-copy"].map(|prefix| proxy.url(prefix));
+    fill(&primary, "large");
+    expect_success(mirror(&primary, &copy).arg("init"));
+    let peak = peak_mib(mirror(&primary, &copy).args(["mirror", "run"]));
     println!("\nsync of 32 values of 100 MiB: {peak} MiB of memory, at most 400");
     is_fast && peak <= 400
 }

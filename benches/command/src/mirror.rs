@@ -16,8 +16,8 @@ pub(crate) fn count_requests(directory: &Path) -> bool {
     let server = Server::leasehold(&directory.join("mirror"), None);
     let proxy = Proxy::start(&server.address);
     let (stack, files) = (directory.join("mirror.toml"), directory.join("mirror-files"));
-    let (home, copy) = (proxy.url("home"), proxy.url("copy"));
-    fs::write(&stack, format!("store = {{ home = {home:?}, copies = [{copy:?}] }}")).unwrap();
+    let (primary, copy) = (proxy.url("home"), proxy.url("copy"));
+    fs::write(&stack, format!("store = {{ home = {primary:?}, copies = [{copy:?}] }}")).unwrap();
     let run = |arguments: &[&str]| {
         assert!(programs::succeeds(leasehold(stack.to_str().unwrap()).args(arguments)), "{arguments:?}");
         proxy.take_counts()
@@ -40,7 +40,7 @@ pub(crate) fn count_requests(directory: &Path) -> bool {
 
     fs::create_dir(&files).unwrap();
     (0..KEYS).for_each(|key| fs::write(files.join(key.to_string()), "value").unwrap());
-    assert!(programs::succeeds(leasehold(&home).arg("import").arg(&files)));
+    assert!(programs::succeeds(leasehold(&primary).arg("import").arg(&files)));
     thread::sleep(SETTLE_TIME);
     for _ in 0..2 {
         run(&["mirror", "run"]);

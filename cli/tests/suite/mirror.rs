@@ -35,8 +35,8 @@ fn mirror_run_does_not_skip_a_failed_inner_mirror() {
 fn mirror_commands_copy_and_compare_all_keys() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| format!("fs:{}?durable=false", directory.path().join(name).display());
-    let (file, home, copy) = (directory.path().join("stack.toml"), path("home"), path("copy"));
-    fs::write(&file, format!("store = {{ home = {home:?}, copies = [{copy:?}] }}")).unwrap();
+    let (file, primary, copy) = (directory.path().join("stack.toml"), path("home"), path("copy"));
+    fs::write(&file, format!("store = {{ home = {primary:?}, copies = [{copy:?}] }}")).unwrap();
     let file = file.to_str().unwrap();
     run(&mut leasehold(["init", file])).expect(0);
     let command = |arguments: &[&str]| run(&mut leasehold(["--config", file].iter().chain(arguments)));
@@ -47,13 +47,13 @@ fn mirror_commands_copy_and_compare_all_keys() {
     assert!(command(&["mirror", "status"]).expect(0).stdout.ends_with("  never complete\n"));
 
     // A program that writes to home without the mirror.
-    run(&mut leasehold(["--store", &home, "put", "report", "43 orders"])).expect(0);
+    run(&mut leasehold(["--store", &primary, "put", "report", "43 orders"])).expect(0);
     assert_eq!(command(&["mirror", "verify"]).expect(4).stdout, "report\n");
     assert_eq!(command(&["mirror", "run"]).expect(0).stdout, "compared 1 key, copied 1\n");
     assert_eq!(command(&["mirror", "verify", "--contents"]).expect(0).stdout, "");
     let status = run(&mut leasehold(["mirror", "status", file, "--json"])).expect(0).json();
     assert!(status["last_pass"].is_string() && status["error"].is_null(), "{status}");
-    run(&mut leasehold(["mirror", "run", &home])).expect_error(2, "has no replicas");
+    run(&mut leasehold(["mirror", "run", &primary])).expect_error(2, "has no replicas");
 
     // The directory with the home store is lost.
     let new = path("new");
@@ -97,9 +97,9 @@ impl Site {
     }
 }
 
-fn mirror(home: &str, copies: &[&str]) -> String {
+fn mirror(primary: &str, copies: &[&str]) -> String {
     let url = |name: &&str| format!("fs:{name}?durable=false");
-    format!("{{ home = {:?}, copies = {:?} }}", url(&home), copies.iter().map(url).collect::<Vec<_>>())
+    format!("{{ home = {:?}, copies = {:?} }}", url(&primary), copies.iter().map(url).collect::<Vec<_>>())
 }
 
 #[test]
@@ -153,7 +153,7 @@ fn restore_skips_ids_that_were_not_copied() {
 }
 
 #[test]
-fn older_home_is_accepted_and_newer_values_are_recovered() {
+fn older_primary_is_accepted_and_newer_values_are_recovered() {
     let site = Site::new();
     site.shell("cp -a home backup");
     site.run("put a new").expect(0);
@@ -177,7 +177,7 @@ fn older_home_is_accepted_and_newer_values_are_recovered() {
 }
 
 #[test]
-fn foreign_file_at_home_makes_the_copy_incomplete() {
+fn foreign_file_in_primary_makes_the_copy_incomplete() {
     let site = Site::new();
     site.shell("mkdir home/photos; touch home/photos/1.jpg");
     for command in ["mirror run --json", "mirror verify --json", "mirror status --json"] {
@@ -250,7 +250,7 @@ fn trial_restore_leaves_production_working() {
 }
 
 #[test]
-fn accepted_older_home_repeats_no_id() {
+fn accepted_older_primary_repeats_no_id() {
     let site = Site::with(&format!("{}\n{NAMESPACE}", mirror("home", &["c1"])));
     let allocate = || site.run("ids allocate orders 10 --json").expect(0).json()["start"].as_u64().unwrap();
     site.run("mirror run").expect(0);

@@ -284,12 +284,12 @@ impl Membership {
 
     /// Returns `true` if the store alone has the current values of all keys.
     pub fn has_all_values(&self) -> bool {
-        !self.is_replaced() && (!self.is_current() || self.role == Role::Home)
+        !self.is_replaced() && (!self.is_current() || self.role == Role::Primary)
     }
 
     /// Returns `true` if the store can have stubs or tombstones among its values.
     pub fn has_marks(&self) -> bool {
-        !matches!(self.role, Role::Home | Role::Cold) && self.kind() != Some(Kind::Route)
+        !matches!(self.role, Role::Primary | Role::Cold) && self.kind() != Some(Kind::Route)
     }
 
     /// Returns `true` for the new store of a migration that has ended.
@@ -345,7 +345,7 @@ mod tests {
         for (text, role) in [
             ("the hot store", Role::Hot),
             ("the cold store", Role::Cold),
-            ("home", Role::Home),
+            ("home", Role::Primary),
             ("copy 12", Role::Replica(12)),
             ("region eu west", Role::Region("eu west".into())),
             ("store 1", Role::Store(1)),

@@ -76,7 +76,7 @@ pub enum Role {
     /// The store that has the unused values of a tiered store.
     Cold,
     /// The primary, which accepts the writes of a mirror.
-    Home,
+    Primary,
     /// A replica of a mirror. The first has the number 1.
     Replica(usize),
     /// A region, with its name.
@@ -102,7 +102,7 @@ impl fmt::Display for Role {
         match self {
             Self::Hot => f.write_str("the hot store"),
             Self::Cold => f.write_str("the cold store"),
-            Self::Home => f.write_str("home"),
+            Self::Primary => f.write_str("home"),
             Self::Replica(number) => write!(f, "copy {number}"),
             Self::Region(name) => write!(f, "region {name}"),
             Self::Store(number) => write!(f, "store {number}"),
@@ -124,7 +124,7 @@ impl From<String> for Role {
         [
             Self::Hot,
             Self::Cold,
-            Self::Home,
+            Self::Primary,
             Self::Old,
             Self::OldOffline,
             Self::New,

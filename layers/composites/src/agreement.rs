@@ -268,11 +268,11 @@ impl Found {
 
     /// Lets the replicas count as failed that have no record, or that belong to other stores.
     fn fail_lost_replicas(&mut self, members: &[Member<'_>]) {
-        let is_home = |record: &Record| record.role == Role::Home && record.phase == Phase::Active;
-        let Some(home) = self.records[0].clone().filter(is_home) else { return };
+        let is_primary = |record: &Record| record.role == Role::Primary && record.phase == Phase::Active;
+        let Some(primary) = self.records[0].clone().filter(is_primary) else { return };
         for (index, member) in members.iter().enumerate().skip(1) {
             if let Some(Err(error)) =
-                self.records[index].as_ref().map(|record| record.check_follows(member.store, &home))
+                self.records[index].as_ref().map(|record| record.check_follows(member.store, &primary))
             {
                 (self.records[index], self.failures[index]) = (None, Some(error));
             } else if self.lacks_record(index) {
@@ -326,7 +326,7 @@ fn check_later(member: &Member<'_>, first: &Store, known: Record, depth: usize) 
             if record.is_other_clone(&known) {
                 known = find(&first).await?.1.filter(|current| current.id == known.id).unwrap_or(known);
             }
-            if known.role == Role::Home {
+            if known.role == Role::Primary {
                 record.check_follows(&store, &known)?;
             }
             record.check(&member, known.settings(), &known)?;

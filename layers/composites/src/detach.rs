@@ -52,7 +52,7 @@ pub async fn check_detach(store: &Store) -> Result<()> {
             }
             None => return Ok(()),
         },
-        Role::Home => match Membership::read_outermost(store).await?.filter(|it| !it.has_all_values()) {
+        Role::Primary => match Membership::read_outermost(store).await?.filter(|it| !it.has_all_values()) {
             Some(outer) if outer.is_current() => {
                 format!("its mirror is {outer}; name the outermost stack file")
             }

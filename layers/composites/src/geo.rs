@@ -129,7 +129,7 @@ impl Geo {
         self
     }
 
-    /// Works like [`Mirror::home_parts`](crate::Mirror::home_parts) for the store of `region`.
+    /// Works like [`Mirror::primary_parts`](crate::Mirror::primary_parts) for the store of `region`.
     pub fn region_parts(mut self, region: &str, parts: impl IntoIterator<Item = Store>) -> Self {
         self.parts.insert(region.to_owned(), parts.into_iter().collect());
         self
@@ -265,7 +265,7 @@ impl Geo {
         }
         let (members, settings, patterns) = self.layout()?;
         let regions = Arc::new(patterns);
-        let scope = |home, reserved: &ReservedKeys| self.scope(home, &regions, reserved);
+        let scope = |primary, reserved: &ReservedKeys| self.scope(primary, &regions, reserved);
         let is_source = |member: &Member<'_>, record: &Record| {
             record.role == member.role && record.settings() == settings
         };
@@ -278,12 +278,12 @@ impl Geo {
             (self.index(&self.region)?, self.layout()?.2, self.missing_reads()?);
         let regions = Arc::new(patterns.clone());
         let (mut adapters, mut all_replicas) = (Vec::new(), Vec::new());
-        for (home, store) in stores.iter().enumerate() {
-            let others = stores.iter().enumerate().filter(|(index, _)| *index != home);
+        for (primary, store) in stores.iter().enumerate() {
+            let others = stores.iter().enumerate().filter(|(index, _)| *index != primary);
             let (indexes, replicas): (Vec<_>, Vec<_>) = others.unzip();
             let nearest = indexes.iter().position(|index| *index == at);
             let reads = self.reads_replicas.then_some(ReadSettings { nearest, timeout: self.read_timeout });
-            let scope = self.scope(home, &regions, &reserved);
+            let scope = self.scope(primary, &regions, &reserved);
             let settings = MirrorSettings { quorum: 0, reads };
             let (adapter, replicas) = connect(store, &replicas, scope, settings);
             adapters.push(Arc::new(adapter) as Arc<dyn StorageAdapter>);
@@ -349,11 +349,11 @@ impl Geo {
 
     /// Returns the keys of the region at `index`.
     fn scope(&self, index: usize, regions: &Arc<PatternMap<usize>>, reserved: &ReservedKeys) -> Scope {
-        let (home, region) = (self.regions[index].0.clone(), Some((regions.clone(), index)));
-        let parts = self.parts.get(&home).cloned().unwrap_or_default();
+        let (primary, region) = (self.regions[index].0.clone(), Some((regions.clone(), index)));
+        let parts = self.parts.get(&primary).cloned().unwrap_or_default();
         Scope {
             reserved: reserved.clone(),
-            home,
+            primary,
             parts,
             region,
             above: self.above.clone(),

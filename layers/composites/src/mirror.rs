@@ -9,18 +9,18 @@ mod copy_task;
 mod damage;
 mod due_keys;
 mod evidence;
-mod home_clock;
 mod index;
 mod kept;
 mod layers_above;
 mod link;
 mod manifest;
 mod members;
-mod new_home;
+mod new_primary;
 mod options;
 mod own_write;
 mod pairs;
 mod pass;
+mod primary_clock;
 mod quorum;
 mod read_order;
 mod read_replica;
@@ -140,8 +140,8 @@ const SETTINGS: &str = Kind::Mirror.as_str();
 #[must_use = "a mirror is opened by `open`"]
 #[doc(alias("primary", "replica", "replication"))]
 pub struct Mirror {
-    home: Store,
-    home_parts: Vec<Store>,
+    primary: Store,
+    primary_parts: Vec<Store>,
     replicas: Vec<Store>,
     /// The number of replicas for which a write waits, or `None` for all.
     quorum: Option<usize>,
@@ -154,11 +154,11 @@ impl Mirror {
     /// The default of [`read_timeout`](Self::read_timeout).
     pub const DEFAULT_READ_TIMEOUT: Duration = READ_TIMEOUT;
 
-    /// Creates a mirror of `home`.
-    pub fn new(home: Store) -> Self {
+    /// Creates a mirror of `primary`.
+    pub fn new(primary: Store) -> Self {
         Self {
-            home,
-            home_parts: Vec::new(),
+            primary,
+            primary_parts: Vec::new(),
             replicas: Vec::new(),
             quorum: Some(0),
             failover_reads: false,
@@ -179,7 +179,7 @@ impl Mirror {
     /// The replicas then also refuse the primary if only one of these is a clone or a backup. A
     /// stack file sets them itself.
     pub fn home_parts(mut self, parts: impl IntoIterator<Item = Store>) -> Self {
-        self.home_parts = parts.into_iter().collect();
+        self.primary_parts = parts.into_iter().collect();
         self
     }
 
@@ -267,20 +267,24 @@ impl Mirror {
         if (1..self.replicas.len()).contains(&quorum) {
             scope.peers = stores[1..].to_vec();
         }
-        let Self { home, failover_reads, read_timeout, .. } = self;
+        let Self { primary, failover_reads, read_timeout, .. } = self;
         let settings = MirrorSettings {
             quorum,
             reads: failover_reads.then_some(ReadSettings { nearest: None, timeout: read_timeout }),
         };
         let (adapter, replicas) =
             connect(&stores[0], &stores[1..].iter().collect::<Vec<_>>(), scope, settings);
-        Ok(MirrorStore::new(Store::new(adapter).with_environment(home.environment().clone()), replicas, None))
+        Ok(MirrorStore::new(
+            Store::new(adapter).with_environment(primary.environment().clone()),
+            replicas,
+            None,
+        ))
     }
 
     /// Returns all keys of callers.
     fn scope(&self, reserved: ReservedKeys) -> Scope {
-        let (parts, above) = (self.home_parts.clone(), self.above.clone());
-        Scope { reserved, home: "home".to_owned(), parts, region: None, above, peers: Vec::new() }
+        let (parts, above) = (self.primary_parts.clone(), self.above.clone());
+        Scope { reserved, primary: "home".to_owned(), parts, region: None, above, peers: Vec::new() }
     }
 
     /// Returns the primary and the replicas with their roles, after checking their capabilities.
@@ -297,8 +301,8 @@ impl Mirror {
                 "a write cannot wait for {quorum} of {count} replicas; lower wait-for-copies, or add replicas"
             )));
         }
-        self.home.require(Capability::Linearizable)?;
-        let mut members = vec![Member { role: Role::Home, store: &self.home, can_join: false }];
+        self.primary.require(Capability::Linearizable)?;
+        let mut members = vec![Member { role: Role::Primary, store: &self.primary, can_join: false }];
         for (index, store) in self.replicas.iter().enumerate() {
             members.push(Member { role: Role::Replica(index + 1), store, can_join: false });
         }
@@ -328,30 +332,30 @@ pub(crate) struct ReadSettings {
 
 /// Creates the adapter for the keys in `scope`, and the state of each replica.
 pub(crate) fn connect(
-    home: &Store,
+    primary: &Store,
     replicas: &[&Store],
     scope: Scope,
     settings: MirrorSettings,
 ) -> (MirrorAdapter, Vec<Arc<Replica>>) {
-    let environment = home.environment();
+    let environment = primary.environment();
     let attributes = ReservedAttributes::new(&scope.reserved);
-    let replica = |store: &&Store| Arc::new(Replica::new(home, store, scope.clone()));
+    let replica = |store: &&Store| Arc::new(Replica::new(primary, store, scope.clone()));
     let replicas: Vec<_> = replicas.iter().map(replica).collect();
     let tasks: Arc<[_]> = replicas.iter().cloned().map(CopyTask::new).collect();
     let reads = settings.reads.map(|ReadSettings { nearest, timeout }| {
         Arc::new(ReadOrder {
-            home: home.adapter().clone(),
-            home_breaker: Default::default(),
+            primary: primary.adapter().clone(),
+            primary_breaker: Default::default(),
             replicas: tasks.clone(),
             nearest,
             timeout,
             environment: environment.clone(),
         })
     });
-    let home = home.adapter().clone();
+    let primary = primary.adapter().clone();
     let (reserved, environment) = (scope.reserved, environment.clone());
     let adapter = MirrorAdapter {
-        home,
+        primary,
         replicas: tasks,
         reserved,
         attributes,

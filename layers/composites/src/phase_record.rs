@@ -32,7 +32,7 @@ impl PhaseRecord {
     /// Works like [`open`](Self::open), but a primary has the role of its mirror, if any.
     pub(crate) async fn open_outermost(store: &Store) -> Result<Option<Self>> {
         let mut record = Self::open(store).await?;
-        while let Some(primary) = record.as_ref().filter(|record| record.role == Role::Home) {
+        while let Some(primary) = record.as_ref().filter(|record| record.role == Role::Primary) {
             record = Self::open_at(store, Key::new(format!("{FOLDER}{}", primary.key))?).await?;
         }
         Ok(record)

@@ -77,7 +77,7 @@ impl StoredRole {
             let Some(record) = find_record(&self.store, Started::NAME).await.1? else { return Ok(false) };
             record.json::<Started>().await.map(|record| record.is_filled)
         };
-        match self.is(|it| *it.role() == Role::Home) {
+        match self.is(|it| *it.role() == Role::Primary) {
             Answer::Yes => Answer::of(read.await),
             other => other,
         }

@@ -31,7 +31,7 @@ fn copied_store_is_a_clone_and_a_renamed_one_is_not() {
 }
 
 #[test]
-fn adopted_home_locks_the_timer_of_the_old_disk_out() {
+fn adopted_primary_locks_the_timer_of_the_old_disk_out() {
     let (site, app) = maintained(MIRROR, &[]);
     let moved = site.clone_app();
     moved.adopt().succeeds();

@@ -32,7 +32,7 @@ fn detached_namespace_of_an_adopted_store_is_no_clone() {
 }
 
 #[test]
-fn detached_home_can_join_other_stores() {
+fn detached_primary_can_join_other_stores() {
     let (site, _) = maintained(MIRROR, &[]);
     site.at("replica").detach().is_refused("mirror restore");
     site.at("data").detach().is_refused("not known to be a clone");

@@ -81,7 +81,7 @@ fn test_of_the_replica_for_locks_fails_no_sync() {
 }
 
 #[test]
-fn heal_new_home_without_records_changes_nothing() {
+fn heal_new_primary_without_records_changes_nothing() {
     let (site, app) = maintained(TWO_REPLICAS, &[]);
     site.remove("data").remove("one/_leasehold%/composite").remove("two/_leasehold%/composite");
     app.init().heal().is_refused("mirror restore");

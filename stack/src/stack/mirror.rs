@@ -158,7 +158,7 @@ pub async fn open_stand_in(stack: &Stack) -> Result<Store> {
 pub(super) struct MirrorSettings {
     /// The store that decides all writes.
     #[serde(rename = "home")]
-    home: String,
+    primary: String,
     /// The stores that follow it.
     #[serde(rename = "copies")]
     copies: Vec<String>,
@@ -232,7 +232,7 @@ impl MirrorSettings {
                 "copies has at least one URL; for a single store, write its URL",
             ));
         }
-        let mut members = vec![("home".to_owned(), member(&self.home, place)?)];
+        let mut members = vec![("home".to_owned(), member(&self.primary, place)?)];
         for (index, url) in self.copies.iter().enumerate() {
             members.push((format!("copy {}", index + 1), member(url, place)?));
         }

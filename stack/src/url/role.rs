@@ -216,7 +216,7 @@ impl Member {
         Ok(match membership.role() {
             _ if membership.unfinished_command().is_none() => false,
             Role::Hot => true,
-            Role::Home => !self.store.list(UNFINISHED_RESTORE).await?.is_empty(),
+            Role::Primary => !self.store.list(UNFINISHED_RESTORE).await?.is_empty(),
             _ => membership.kind() == Some(Kind::Route),
         })
     }

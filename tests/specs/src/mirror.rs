@@ -13,7 +13,7 @@ type Moment = u8;
 enum Mutation {
     None,
     /// The value in the primary is read before the replica.
-    HomeFirst,
+    PrimaryFirst,
     /// The replica is written without a condition.
     Unconditional,
     /// Nothing is written if the key exists neither in the primary nor in the replica.
@@ -42,7 +42,7 @@ enum Copier {
     /// The replica that was read.
     CopyRead(u8, Option<Copied>),
     /// The state of the primary that was read.
-    HomeRead(u8, Moment),
+    PrimaryRead(u8, Moment),
     Write(u8, Write),
 }
 
@@ -56,7 +56,7 @@ struct Write {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct State {
     /// Whether the key exists, for each state of the primary.
-    home: Vec<bool>,
+    primary: Vec<bool>,
     copy: Option<Copied>,
     last_version: u8,
     copiers: [Copier; 2],
@@ -84,11 +84,11 @@ struct MirrorModel {
 
 impl State {
     fn now(&self) -> Moment {
-        self.home.len() as Moment
+        self.primary.len() as Moment
     }
 
     fn exists(&self, moment: Moment) -> bool {
-        self.home[usize::from(moment) - 1]
+        self.primary[usize::from(moment) - 1]
     }
 
     /// Returns the state of the primary that the replica shows. A missing replica shows the start.
@@ -132,12 +132,12 @@ impl MirrorModel {
     fn continue_copier(&self, state: &mut State, index: usize) -> Option<()> {
         state.copiers[index] = match state.copiers[index] {
             Copier::Idle => return None,
-            Copier::Start(conflicts) if self.mutation == Mutation::HomeFirst => {
-                Copier::HomeRead(conflicts, state.now())
+            Copier::Start(conflicts) if self.mutation == Mutation::PrimaryFirst => {
+                Copier::PrimaryRead(conflicts, state.now())
             }
             Copier::Start(conflicts) => Copier::CopyRead(conflicts, state.copy),
             Copier::CopyRead(conflicts, copy) => self.decide(state, conflicts, copy, state.now()),
-            Copier::HomeRead(conflicts, moment) => self.decide(state, conflicts, state.copy, moment),
+            Copier::PrimaryRead(conflicts, moment) => self.decide(state, conflicts, state.copy, moment),
             Copier::Write(conflicts, write) => match self.write_copy(state, write) {
                 false if conflicts == 0 && self.mutation != Mutation::EndAfterConflict => Copier::Start(1),
                 _ => Copier::Idle,
@@ -153,7 +153,7 @@ impl Model for MirrorModel {
 
     fn init_states(&self) -> Vec<State> {
         vec![State {
-            home: vec![false],
+            primary: vec![false],
             copy: None,
             last_version: 0,
             copiers: [Copier::Idle; 2],
@@ -166,7 +166,7 @@ impl Model for MirrorModel {
 
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         // A process copies the key after its own write.
-        if state.home.len() <= self.max_writes && state.copiers.contains(&Copier::Idle) {
+        if state.primary.len() <= self.max_writes && state.copiers.contains(&Copier::Idle) {
             actions.extend([Action::Put, Action::Delete]);
         }
         actions.extend([Action::Copy(0), Action::Copy(1), Action::EndBeforeWrite, Action::Deliver]);
@@ -176,7 +176,7 @@ impl Model for MirrorModel {
         let mut state = last.clone();
         match action {
             Action::Put | Action::Delete => {
-                state.home.push(action == Action::Put);
+                state.primary.push(action == Action::Put);
                 let idle = state.copiers.iter_mut().find(|copier| **copier == Copier::Idle)?;
                 *idle = Copier::Start(0);
             }
@@ -221,14 +221,14 @@ fn explore(mutation: Mutation) -> Option<&'static str> {
 }
 
 #[test]
-fn model_without_mutation_follows_home() {
+fn model_without_mutation_follows_primary() {
     assert_eq!(explore(Mutation::None), None);
 }
 
 #[test]
 fn model_detects_each_mutation() {
     for mutation in [
-        Mutation::HomeFirst,
+        Mutation::PrimaryFirst,
         Mutation::Unconditional,
         Mutation::NoNewTombstone,
         Mutation::Delete,

@@ -29,7 +29,7 @@ struct Value {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct State {
-    home: Option<Value>,
+    primary: Option<Value>,
     /// The state of the primary in a backup, if one was made.
     backup: Option<Option<Value>>,
     copy: Option<Value>,
@@ -63,10 +63,10 @@ struct RollbackModel(Mutation);
 impl RollbackModel {
     fn copy(&self, state: &mut State, has_proof: bool) {
         if let Some(replaced) = state.copy {
-            let is_superseded = match state.home {
-                Some(home) if home.write == replaced.write => true,
-                Some(home) => {
-                    home.time >= replaced.time && (has_proof || self.0 == Mutation::LaterTimeIsProof)
+            let is_superseded = match state.primary {
+                Some(primary) if primary.write == replaced.write => true,
+                Some(primary) => {
+                    primary.time >= replaced.time && (has_proof || self.0 == Mutation::LaterTimeIsProof)
                 }
                 None => has_proof || self.0 == Mutation::AbsenceIsProof,
             };
@@ -74,7 +74,7 @@ impl RollbackModel {
                 state.kept.push(replaced.write);
             }
         }
-        state.copy = state.home;
+        state.copy = state.primary;
         state.is_protected |= state.copy.is_some_and(|copy| copy.write == state.last_write);
     }
 }
@@ -104,7 +104,7 @@ impl Model for RollbackModel {
             Action::Put | Action::Delete => {
                 state.last_write += 1;
                 let value = Value { write: state.last_write, time: state.last_write };
-                state.home = (action == Action::Put).then_some(value);
+                state.primary = (action == Action::Put).then_some(value);
                 (state.is_protected, state.is_untried, state.has_proof) = (false, true, true);
             }
             Action::Copy => {
@@ -116,10 +116,10 @@ impl Model for RollbackModel {
                 state.has_proof &= self.0 == Mutation::ProofOutlastsFailure;
             }
             Action::Pass => self.copy(&mut state, false),
-            Action::Backup => state.backup = Some(state.home),
+            Action::Backup => state.backup = Some(state.primary),
             Action::Rollback { has_new_time } => {
                 let time = |value: Value| if has_new_time { last.last_write } else { value.time };
-                state.home = last.backup?.map(|value| Value { time: time(value), ..value });
+                state.primary = last.backup?.map(|value| Value { time: time(value), ..value });
             }
         }
         Some(state)
@@ -129,7 +129,7 @@ impl Model for RollbackModel {
         vec![Property::always("the last value can be recovered", |_, state: &State| {
             let has_it = |value: Option<Value>| value.is_some_and(|value| value.write == state.last_write);
             !state.is_protected
-                || has_it(state.home)
+                || has_it(state.primary)
                 || has_it(state.copy)
                 || state.kept.contains(&state.last_write)
         })]

@@ -48,19 +48,19 @@ async fn tiered_store_continues() {
 
 #[tokio::test]
 async fn copy_of_a_mirror_catches_up() {
-    let (sample, home) = (Sample::unpack("bc13b7e/mirror"), FaultInjection::new());
-    let mirror = Mirror::new(sample.database("home").await.layer(home.clone()));
+    let (sample, primary) = (Sample::unpack("bc13b7e/mirror"), FaultInjection::new());
+    let mirror = Mirror::new(sample.database("home").await.layer(primary.clone()));
     let mirror = mirror.copy(sample.directory("copy").await).failover_reads().open().await.unwrap();
     continue_mirror(&mirror).await;
-    home.set_disconnected(true);
+    primary.set_disconnected(true);
     assert_values(mirror.store()).await;
 }
 
 #[tokio::test]
-async fn outdated_copy_replaces_a_failed_home() {
-    let (sample, home) = (Sample::unpack("bc13b7e/mirror"), FaultInjection::new());
-    home.set_disconnected(true);
-    let mirror = Mirror::new(sample.database("home").await.layer(home));
+async fn outdated_copy_replaces_a_failed_primary() {
+    let (sample, primary) = (Sample::unpack("bc13b7e/mirror"), FaultInjection::new());
+    primary.set_disconnected(true);
+    let mirror = Mirror::new(sample.database("home").await.layer(primary));
     let mirror = mirror.copy(sample.directory("copy").await).failover_reads().open().await.unwrap();
     assert_eq!(read(mirror.store(), "kept/0").await, "value 0");
     assert_eq!(read(mirror.store(), "changed/0").await, "first");

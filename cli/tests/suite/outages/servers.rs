@@ -162,9 +162,9 @@ fn time_limit_holds_on_frozen_server() {
     let postgres = format!("postgres://app@{address}/db?connect_timeout=600");
     let bucket = format!("s3://bucket?region=auto&anonymous=true&endpoint=http://{address}");
     let (directory, copy) = (tempfile::tempdir().unwrap(), TestStore::new());
-    let mirror = |name: &str, home: &str| {
+    let mirror = |name: &str, primary: &str| {
         let path = directory.path().join(name);
-        fs::write(&path, format!("store = {{ home = {home:?}, copies = [{:?}] }}", copy.url())).unwrap();
+        fs::write(&path, format!("store = {{ home = {primary:?}, copies = [{:?}] }}", copy.url())).unwrap();
         path.to_str().unwrap().to_owned()
     };
     let processes = [

@@ -92,7 +92,8 @@ impl<'a> Creation<'a> {
                 }
             }
             ended => {
-                if ended.as_ref().is_some_and(|ended| ended.role == Role::New) && member.role == Role::Home {
+                if ended.as_ref().is_some_and(|ended| ended.role == Role::New) && member.role == Role::Primary
+                {
                     tracing::warn!(
                         "{} becomes a primary, so the stack file of its migration does not open any more; give its \
                          programs the stack file of the mirror",
@@ -128,7 +129,7 @@ impl<'a> Creation<'a> {
 /// Refuses to let the old store of a migration decide keys. Its new record would release it.
 async fn refuse_replaced(members: &[Member<'_>]) -> Result<()> {
     for Member { role, store, .. } in members {
-        if matches!(role, Role::Hot | Role::Home | Role::Store(_) | Role::Region(_))
+        if matches!(role, Role::Hot | Role::Primary | Role::Store(_) | Role::Region(_))
             && Membership::read(store).await?.is_some_and(|member| member.is_replaced())
         {
             return Err(Error::invalid_input(format!(
@@ -180,7 +181,7 @@ pub(super) async fn record_origins(members: &[Member<'_>], settings: &str) -> Re
             }
         }
         match role {
-            Role::Hot | Role::Home => _ = Identity::ensure(store).await?,
+            Role::Hot | Role::Primary => _ = Identity::ensure(store).await?,
             Role::Store(_) | Role::Region(_) | Role::Old | Role::New
                 if !store.capabilities().is_volatile() =>
             {

@@ -162,16 +162,16 @@ impl Record {
         Err(Error::invalid_input(message).with_refusal(Refusal::Foreign).with_store(store))
     }
 
-    /// Checks that `replica`, which has this record, still follows `home`.
-    pub(super) fn check_follows(&self, replica: &Store, home: &Self) -> Result<()> {
-        if self.origin() == home.origin() && self.generation() < home.generation() {
+    /// Checks that `replica`, which has this record, still follows `primary`.
+    pub(super) fn check_follows(&self, replica: &Store, primary: &Self) -> Result<()> {
+        if self.origin() == primary.origin() && self.generation() < primary.generation() {
             let message = "the primary has removed this replica, or the replica is an old copy, so nothing is copied to \
                            it; use the current stack file (only if this is the current one, run `leasehold mirror \
                            set-copies` with it)";
             return Err(Error::invalid_input(message).with_store(replica));
         }
-        if self.origin() == home.origin() && self.generation() == home.generation() {
-            return self.check_clone(replica, home);
+        if self.origin() == primary.origin() && self.generation() == primary.generation() {
+            return self.check_clone(replica, primary);
         }
         let message = format!(
             "the store is {} of {} with other stores, so nothing is copied to it; check the URLs, or use an empty \
@@ -305,7 +305,7 @@ mod tests {
     fn record_with_a_depth_matches_the_sample() {
         let sample = include_str!("../../../../tests/samples/0.1.1/composite-depth.json").trim_end();
         let stored: Record = Json::from_bytes(sample.as_bytes()).unwrap();
-        let record = Record::new("7f.1".to_owned(), &Role::Home, "a mirror", Phase::Active);
+        let record = Record::new("7f.1".to_owned(), &Role::Primary, "a mirror", Phase::Active);
         assert_eq!(stored.depth(), 2);
         assert_eq!(Json(record.in_format_of(&stored)).to_bytes().unwrap(), sample);
     }
@@ -314,7 +314,7 @@ mod tests {
     fn record_with_layers_is_read_without_them() {
         let sample = include_str!("../../../../tests/samples/0.1.1/composite-layers.json").trim_end();
         let stored = Json::<Record>::from_bytes(sample.as_bytes()).unwrap();
-        let expected = Record::new("7f".to_owned(), &Role::Home, "a mirror", Phase::Active);
+        let expected = Record::new("7f".to_owned(), &Role::Primary, "a mirror", Phase::Active);
         assert_eq!(Json(stored).to_bytes().unwrap(), Json(expected).to_bytes().unwrap());
     }
 

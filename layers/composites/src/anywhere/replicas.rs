@@ -75,25 +75,25 @@ impl Replicas {
         Ok(())
     }
 
-    /// Replaces the merged records with an ordinary value in the region `home`.
+    /// Replaces the merged records with an ordinary value in the region `primary`.
     ///
     /// A record is deleted only after the same one was read in the primary, and that one changes
     /// last. So an interrupted call can be retried.
     ///
     /// # Errors
     /// Returns [`Conflict`](ErrorKind::Conflict) if the records differ or have a sibling.
-    pub(crate) async fn move_home(mut self, home: &str) -> Result<()> {
+    pub(crate) async fn move_primary(mut self, primary: &str) -> Result<()> {
         self.check()?;
         if self.outdated() > 0 || self.has_conflict() {
             let message =
                 "a program has written the key during the change; stop it, and run the command again";
             return Err(Error::conflict(message).with_context("put", &self.key));
         }
-        self.stored.sort_by_key(|(region, _)| region.name == home);
+        self.stored.sort_by_key(|(region, _)| region.name == primary);
         for (region, Stored { record, version, .. }) in &self.stored {
             let (store, Some(version)) = (&region.store, version.clone()) else { continue };
             match record.current() {
-                Some((_, Some(content))) if region.name == home => {
+                Some((_, Some(content))) if region.name == primary => {
                     let options =
                         PutOptions::from(Precondition::Matches(version)).attributes(content.attributes()?);
                     store.put(&self.key, content.bytes.clone().into(), options).await?;

@@ -125,29 +125,29 @@ impl GeoPatternChange {
         Box::pin(self.previous.run_with(MirrorOptions::default().keep_trash())).await?;
         // Conflicts must be found while the store can still be opened to resolve them.
         self.check_removed(true).await?;
-        let (members, settings, homes) = self.geo.layout()?;
+        let (members, settings, primaries) = self.geo.layout()?;
         let change = MemberChange::begin(members[0].store, &members, &settings, COMMAND).await?;
         change.mark(&members, COMMAND).await?;
         members[0].store.environment().clock.sleep(PATTERNS_TTL + CALL_TIME).await;
         // Processes could write until they saw the marks.
         self.check_removed(true).await?;
-        let move_home = |replicas: Replicas| {
-            let home = homes.get(&replicas.key).copied().unwrap_or(0);
-            replicas.move_home(&self.geo.regions[home].0)
+        let move_primary = |replicas: Replicas| {
+            let primary = primaries.get(&replicas.key).copied().unwrap_or(0);
+            replicas.move_primary(&self.geo.regions[primary].0)
         };
-        self.before.visit(&|key| !self.after.contains(key), move_home).await?;
+        self.before.visit(&|key| !self.after.contains(key), move_primary).await?;
         change.commit(&members, &settings, &[]).await?;
         self.geo.open().await
     }
 
     async fn count_added(&self) -> Result<u64> {
-        let homes = Geo { anywhere: Default::default(), ..self.geo.clone() }.layout()?.2;
+        let primaries = Geo { anywhere: Default::default(), ..self.geo.clone() }.layout()?.2;
         let is_added = |key: &Key| self.after.contains(key) && !self.before.contains(key);
         let (limit, mut added) = (self.after.max_value_bytes(), 0);
         for (index, (_, store)) in self.geo.regions.iter().enumerate() {
             let mut entries = store.adapter().list(ListOptions::default());
             while let Some(entry) = entries.try_next().await? {
-                if !is_added(&entry.key) || homes.get(&entry.key).copied().unwrap_or(0) != index {
+                if !is_added(&entry.key) || primaries.get(&entry.key).copied().unwrap_or(0) != index {
                     continue;
                 }
                 if entry.metadata.size > limit {

@@ -13,17 +13,17 @@ pub(super) const COMMAND: &str = "leasehold geo set-patterns";
 const SEPARATOR: &str = ", and write-anywhere = ";
 
 /// Joins the settings of the primaries, and the multi-primary patterns.
-pub(super) fn join_settings(homes: String, patterns: &BTreeSet<String>) -> Result<String> {
+pub(super) fn join_settings(primaries: String, patterns: &BTreeSet<String>) -> Result<String> {
     Ok(match patterns.is_empty() {
-        true => homes,
-        false => homes + SEPARATOR + &String::from_utf8_lossy(&Json(patterns).to_bytes()?),
+        true => primaries,
+        false => primaries + SEPARATOR + &String::from_utf8_lossy(&Json(patterns).to_bytes()?),
     })
 }
 
 /// Splits stored settings into those of the primaries, and the multi-primary patterns.
 pub(super) fn split_settings(settings: &str) -> (&str, BTreeSet<String>) {
     let split = settings.split_once(SEPARATOR);
-    let parsed =
-        split.and_then(|(homes, patterns)| Some((homes, Json::from_bytes(patterns.as_bytes()).ok()?)));
+    let parsed = split
+        .and_then(|(primaries, patterns)| Some((primaries, Json::from_bytes(patterns.as_bytes()).ok()?)));
     parsed.unwrap_or((settings, BTreeSet::new()))
 }

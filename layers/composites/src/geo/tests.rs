@@ -18,7 +18,7 @@ async fn open(at: &str, eu: &Store, us: &Store) -> MirrorStore {
 }
 
 #[tokio::test]
-async fn each_key_is_written_in_its_home_region() {
+async fn each_key_is_written_in_its_primary_region() {
     let (eu, us) = (memory(), memory());
     let (in_eu, in_us) = (open("eu", &eu, &us).await, open("us", &eu, &us).await);
     in_eu.store().put("us/a", "1").await.unwrap();

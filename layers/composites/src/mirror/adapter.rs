@@ -24,7 +24,7 @@ use crate::{
 };
 
 pub(crate) struct MirrorAdapter {
-    pub(super) home: Arc<dyn StorageAdapter>,
+    pub(super) primary: Arc<dyn StorageAdapter>,
     pub(super) replicas: Arc<[CopyTask]>,
     pub(super) reserved: ReservedKeys,
     pub(super) attributes: ReservedAttributes,
@@ -100,7 +100,7 @@ impl MirrorAdapter {
     }
 
     async fn prepare(&self, key: Key, if_absent: bool) -> (Key, OwnWrite) {
-        let write = OwnWrite::before(&*self.home, &key, if_absent, &*self.environment.clock).await;
+        let write = OwnWrite::before(&*self.primary, &key, if_absent, &*self.environment.clock).await;
         (key, write)
     }
 
@@ -140,7 +140,7 @@ impl MirrorAdapter {
 
     fn read<'a>(&'a self, key: &'a Key, options: GetOptions) -> BoxFuture<'a, Result<GetResult>> {
         match &self.reads {
-            None => self.home.get(key, options),
+            None => self.primary.get(key, options),
             Some(order) if options.is_latest => Box::pin(order.read_latest(key, options)),
             Some(order) => Box::pin(order.read(key, ReadRequest::Get(options))),
         }
@@ -176,13 +176,16 @@ impl MirrorAdapter {
 impl fmt::Debug for MirrorAdapter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let replicas: Vec<_> = self.replicas.iter().map(|task| &task.replica.store).collect();
-        f.debug_struct("Mirror").field("home", &self.home).field("copies", &replicas).finish_non_exhaustive()
+        f.debug_struct("Mirror")
+            .field("home", &self.primary)
+            .field("copies", &replicas)
+            .finish_non_exhaustive()
     }
 }
 
 impl fmt::Display for MirrorAdapter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} with copies in ", self.home)?;
+        write!(f, "{} with copies in ", self.primary)?;
         for (index, task) in self.replicas.iter().enumerate() {
             write!(f, "{}{}", if index == 0 { "" } else { ", " }, task.replica)?;
         }
@@ -194,13 +197,13 @@ impl fmt::Display for MirrorAdapter {
 #[deny(clippy::missing_trait_methods)]
 impl StorageAdapter for MirrorAdapter {
     forward_calls!([list_level] to None);
-    forward_calls!([accepts_conditions, process_registry, backend_of] to self.home);
+    forward_calls!([accepts_conditions, process_registry, backend_of] to self.primary);
 
     fn capabilities(&self) -> Capabilities {
-        let home = self.home.capabilities();
-        let limits = home.limits();
+        let primary = self.primary.capabilities();
+        let limits = primary.limits();
         let max_attributes_bytes = limits.max_attributes_bytes.saturating_sub(ATTRIBUTE_BYTES);
-        let mirror = home.with_limits(Limits { max_attributes_bytes, ..limits });
+        let mirror = primary.with_limits(Limits { max_attributes_bytes, ..limits });
         match self.reads {
             None if !self.is_region => mirror,
             _ => mirror
@@ -214,7 +217,7 @@ impl StorageAdapter for MirrorAdapter {
             Box::pin(self.confirm(key)).await?;
         }
         match &self.reads {
-            None => self.home.head(key).await,
+            None => self.primary.head(key).await,
             Some(order) => {
                 let result = order.read(key, ReadRequest::Head).await?;
                 Ok(result.found().map(|object| object.metadata))
@@ -243,16 +246,16 @@ impl StorageAdapter for MirrorAdapter {
         self.reserved.check(key)?;
         self.attributes.check(&options.attributes).map_err(|error| error.with_context("put", key))?;
         if is_write_once(key) {
-            Box::pin(try_join_all(self.replicas.iter().map(|task| task.replica.check_follows_home())))
+            Box::pin(try_join_all(self.replicas.iter().map(|task| task.replica.check_follows_primary())))
                 .await?;
         }
-        self.write(key, options.precondition.clone(), || self.home.put(key, body, options)).await
+        self.write(key, options.precondition.clone(), || self.primary.put(key, body, options)).await
     }
 
     async fn delete(&self, key: &Key, options: DeleteOptions) -> Result<()> {
         self.reserved.check(key)?;
         let condition = options.if_match.clone().map_or(Precondition::None, Precondition::Matches);
-        self.write(key, condition, || self.home.delete(key, options)).await
+        self.write(key, condition, || self.primary.delete(key, options)).await
     }
 
     fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
@@ -262,7 +265,7 @@ impl StorageAdapter for MirrorAdapter {
             Err(_) => true,
         };
         let entries = match self.reads.as_ref().filter(|_| !options.is_latest) {
-            None => self.home.list(options),
+            None => self.primary.list(options),
             Some(order) => order.list(options),
         };
         entries.filter(move |entry| ready(is_listed(entry))).boxed()
@@ -270,7 +273,7 @@ impl StorageAdapter for MirrorAdapter {
 
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {
         self.reserved.check(key)?;
-        self.write(key, Precondition::None, || self.home.increment(key, delta)).await
+        self.write(key, Precondition::None, || self.primary.increment(key, delta)).await
     }
 
     async fn batch(&self, operations: Vec<Operation>, options: BatchOptions) -> Vec<Result<Outcome>> {
@@ -302,7 +305,7 @@ impl StorageAdapter for MirrorAdapter {
         let written: Vec<_> =
             stream::iter(written).map(prepare).buffered(MAX_CONCURRENT_KEYS).collect().await;
         let mut pending = WrittenKeys { keys: &written, replicas: &self.replicas, is_acknowledged: false };
-        let mut results = self.home.batch(operations, options).await;
+        let mut results = self.primary.batch(operations, options).await;
         pending.is_acknowledged = results.iter().all(Result::is_ok);
         if self.quorum > 0 {
             let mut copied = Vec::new();
@@ -328,7 +331,7 @@ impl StorageAdapter for MirrorAdapter {
     ///
     /// Without that, a program that ends after a few writes would leave them to the next sync.
     async fn flush(&self) -> Result<()> {
-        self.home.flush().await?;
+        self.primary.flush().await?;
         // The values are stored in the primary, so a failure is no error.
         let mut flushes = Vec::new();
         for task in self.replicas.iter() {
@@ -344,7 +347,7 @@ impl StorageAdapter for MirrorAdapter {
 
     async fn watch(&self, scope: &WatchScope) -> Result<Option<ChangeStream>> {
         match self.reads {
-            None if !self.is_region => self.home.watch(scope).await,
+            None if !self.is_region => self.primary.watch(scope).await,
             // After a notification, a replica could still return the old value.
             _ => Ok(None),
         }

@@ -31,7 +31,7 @@ pub(super) async fn intact_contents<'a>(
             read => read?,
         };
         let Some((stored, digest)) = read else { continue };
-        if !matches!(replica.read_stored(stored), Ok(Stored::Copy(home)) if home.version == *version) {
+        if !matches!(replica.read_stored(stored), Ok(Stored::Copy(primary)) if primary.version == *version) {
             continue;
         }
         if let Some(content) = contents.iter_mut().find(|content| content.digest == digest) {

@@ -42,7 +42,7 @@ pub(super) const WRITER_DELAY: Duration = Duration::from_secs(1);
 /// Callers never write to it. All writes pass through a [`Gate`].
 #[derive(Debug)]
 pub(crate) struct Replica {
-    pub(super) home: Arc<dyn StorageAdapter>,
+    pub(super) primary: Arc<dyn StorageAdapter>,
     pub(super) store: Arc<dyn StorageAdapter>,
     pub(super) link: Link,
     pub(super) gate: SharedGate,
@@ -66,7 +66,7 @@ pub(crate) struct Replica {
 pub(crate) struct Scope {
     pub(crate) reserved: ReservedKeys,
     /// The name of the primary in this combined store.
-    pub(crate) home: String,
+    pub(crate) primary: String,
     /// The stores between which the keys of the primary are divided.
     pub(crate) parts: Vec<Store>,
     /// The patterns of all regions, and the index of the region. `None` for all keys.
@@ -116,7 +116,7 @@ pub(super) struct CopyRules<'a> {
 
 impl<'a> CopyRules<'a> {
     pub(super) fn of_pass(gate: &'a Gate, options: MirrorOptions) -> Self {
-        let MirrorOptions { accepts_older_home: accepts_older, replaces_foreign, .. } = options;
+        let MirrorOptions { accepts_older_primary: accepts_older, replaces_foreign, .. } = options;
         Self {
             gate,
             own_write: None,
@@ -163,7 +163,7 @@ pub(super) enum Copied {
         is_kept: bool,
     },
     /// Nothing was written, because the primary has an older value than the replica.
-    HomeIsOlder,
+    PrimaryIsOlder,
 }
 
 impl Copied {
@@ -173,13 +173,13 @@ impl Copied {
 }
 
 impl Replica {
-    pub(super) fn new(home: &Store, store: &Store, scope: Scope) -> Self {
-        let (folder, name) = (scope.reserved.folder().to_owned(), scope.home.clone());
+    pub(super) fn new(primary: &Store, store: &Store, scope: Scope) -> Self {
+        let (folder, name) = (scope.reserved.folder().to_owned(), scope.primary.clone());
         Self {
-            home: home.adapter().clone(),
+            primary: primary.adapter().clone(),
             store: store.adapter().clone(),
             link: Link {
-                home: home.clone(),
+                primary: primary.clone(),
                 parts: scope.parts.clone(),
                 replica: store.clone(),
                 folder,
@@ -194,7 +194,7 @@ impl Replica {
             manifest_turn: Semaphore::new(1),
             used_data: UsedData::default(),
             rejection_warning: Once::new(),
-            environment: home.environment().clone(),
+            environment: primary.environment().clone(),
         }
     }
 
@@ -229,7 +229,7 @@ impl Replica {
     pub(super) async fn copy_unless_older(&self, key: &Key, rules: CopyRules<'_>) -> Result<Copied> {
         let rules = || CopyRules { own_write: self.due.own_write(key).filter(|_| !rules.is_repair), ..rules };
         let mut copied = self.copy_with(key, self.store.head(key).await?, rules()).await?;
-        if copied == Copied::HomeIsOlder {
+        if copied == Copied::PrimaryIsOlder {
             // The times of two concurrent writes can be in the wrong order.
             self.environment.clock.sleep(WRITER_DELAY).await;
             copied = self.copy_with(key, self.store.head(key).await?, rules()).await?;
@@ -294,25 +294,25 @@ impl Replica {
             let read_at = (!self.scope.peers.is_empty()).then(|| self.environment.clock.wall());
             // The keys that must be copied before this one cannot wait for its memory.
             let rules = CopyRules { read_at, memory: None, ..rules };
-            let home = match self.read_home(key, trusted).await? {
+            let primary = match self.read_primary(key, trusted).await? {
                 GetResult::NotModified => return Ok(so_far),
                 GetResult::NotFound if written.is_some() && replaced == Replaced::Nothing => {
                     return Ok(so_far);
                 }
-                home => home.found(),
+                primary => primary.found(),
             };
             let can_replace_newer = matches!(condition, Precondition::Matches(_))
                 && !self.store.capabilities().supports(Capability::UniqueVersions);
-            let read = home.as_ref().map(|home| home.metadata.clone());
-            match self.replace(key, condition, replaced, home, rules).await {
+            let read = primary.as_ref().map(|primary| primary.metadata.clone());
+            match self.replace(key, condition, replaced, primary, rules).await {
                 Err(error) if error.is_lost_race() => conflicts += 1,
                 Err(_) if self.has_changed_while_waiting(key, read.as_ref()).await => {}
-                Ok(Copied::HomeIsOlder) => return Ok(Copied::HomeIsOlder),
+                Ok(Copied::PrimaryIsOlder) => return Ok(Copied::PrimaryIsOlder),
                 // Others may have copied a newer value, and then one that equals the first one. It
                 // had the expected version, so check that the primary still has the copied value.
                 Ok(effect) if can_replace_newer && !rules.gate.is_dry_run() => {
                     let effect = *written.get_or_insert(effect);
-                    if self.home.head(key).await? == read {
+                    if self.primary.head(key).await? == read {
                         return Ok(effect);
                     }
                 }
@@ -328,21 +328,21 @@ impl Replica {
         Err(Error::new(ErrorKind::Unavailable, message).with_context("copy", key).with_store(&self.store))
     }
 
-    /// Writes the value of `home` or a tombstone.
+    /// Writes the value of `primary` or a tombstone.
     pub(super) async fn replace(
         &self,
         key: &Key,
         condition: Precondition,
         replaced: Replaced,
-        mut home: Option<Object>,
+        mut primary: Option<Object>,
         rules: CopyRules<'_>,
     ) -> Result<Copied> {
         let read_time = rules.read_at.map(|start| start..=self.environment.clock.wall().max(start));
-        let evidence = match (&replaced, &mut home) {
-            (Replaced::Copy(copied), Some(home)) => {
-                match Box::pin(self.evidence(key, copied, home, rules)).await? {
+        let evidence = match (&replaced, &mut primary) {
+            (Replaced::Copy(copied), Some(primary)) => {
+                match Box::pin(self.evidence(key, copied, primary, rules)).await? {
                     Some(evidence) => evidence,
-                    None => return Ok(Copied::HomeIsOlder),
+                    None => return Ok(Copied::PrimaryIsOlder),
                 }
             }
             // No prune deletes a catalog. The removal of all snapshots would follow it.
@@ -351,14 +351,14 @@ impl Replica {
                     && rules.own_write.is_none()
                     && !rules.accepts_older =>
             {
-                return Ok(Copied::HomeIsOlder);
+                return Ok(Copied::PrimaryIsOlder);
             }
             (Replaced::Copy(copied), None) if !rules.supersedes(copied) => {
-                Box::pin(self.check_home_is_intact(key, copied, None, rules)).await?;
+                Box::pin(self.check_primary_is_intact(key, copied, None, rules)).await?;
                 Evidence::Unproven
             }
-            (Replaced::Foreign(stored), home) => {
-                Box::pin(self.evidence_for_foreign(key, stored, home.as_mut(), rules)).await?
+            (Replaced::Foreign(stored), primary) => {
+                Box::pin(self.evidence_for_foreign(key, stored, primary.as_mut(), rules)).await?
             }
             (Replaced::Copy(_), None) => Evidence::Superseded,
             (Replaced::Nothing, _) => Evidence::NoValue,
@@ -366,7 +366,7 @@ impl Replica {
         if let Some(order) = Order::of(key).filter(|_| !rules.gate.is_dry_run())
             && !self.copy_earlier_keys(order, &replaced, rules).await?
         {
-            return Ok(Copied::HomeIsOlder);
+            return Ok(Copied::PrimaryIsOlder);
         }
         let is_kept = evidence == Evidence::Unproven;
         if is_kept {
@@ -377,12 +377,12 @@ impl Replica {
             }
         }
         let _upload;
-        let (effect, body, attributes) = match home {
-            Some(home) => {
-                let read_time = read_time.filter(|_| home.metadata.modified.is_none());
-                let attributes = copy_attributes(home.metadata, &self.attributes)?;
+        let (effect, body, attributes) = match primary {
+            Some(primary) => {
+                let read_time = read_time.filter(|_| primary.metadata.modified.is_none());
+                let attributes = copy_attributes(primary.metadata, &self.attributes)?;
                 let body;
-                (body, _upload) = self.due.activity.observe(home.body, &self.environment.clock);
+                (body, _upload) = self.due.activity.observe(primary.body, &self.environment.clock);
                 (Copied::Written { is_kept }, body, with_read_time(attributes, read_time, &self.attributes)?)
             }
             // A new tombstone is needed even if the key has one or does not exist: it changes the
@@ -416,24 +416,24 @@ impl Replica {
     async fn has_same_metadata(&self, key: &Key, copied: Option<&Metadata>) -> Result<bool> {
         Ok(copied.is_some()
             && !self.has_unique_versions()
-            && self.head_at_home(key).await?.as_ref() == copied)
+            && self.head_in_primary(key).await?.as_ref() == copied)
     }
 
     /// Reads the value in the primary unless it is the one that was `copied`.
-    async fn read_home(&self, key: &Key, copied: Option<Metadata>) -> Result<GetResult> {
-        let Some(copied) = copied else { return self.home.get(key, GetOptions::default()).await };
+    async fn read_primary(&self, key: &Key, copied: Option<Metadata>) -> Result<GetResult> {
+        let Some(copied) = copied else { return self.primary.get(key, GetOptions::default()).await };
         if self.has_unique_versions() {
-            return self.home.get(key, GetOptions::default().if_none_match(copied.version)).await;
+            return self.primary.get(key, GetOptions::default().if_none_match(copied.version)).await;
         }
-        match self.home.get(key, GetOptions::default()).await? {
+        match self.primary.get(key, GetOptions::default()).await? {
             GetResult::Found(object) if object.metadata == copied => Ok(GetResult::NotModified),
             result => Ok(result),
         }
     }
 
     /// Returns the metadata of a value in the primary, as its replica has it.
-    pub(super) async fn head_at_home(&self, key: &Key) -> Result<Option<Metadata>> {
-        let mut metadata = self.home.head(key).await?;
+    pub(super) async fn head_in_primary(&self, key: &Key) -> Result<Option<Metadata>> {
+        let mut metadata = self.primary.head(key).await?;
         if let Some(metadata) = &mut metadata {
             self.attributes.remove_from(&mut metadata.attributes);
         }
@@ -441,7 +441,7 @@ impl Replica {
     }
 
     pub(super) fn has_unique_versions(&self) -> bool {
-        self.home.capabilities().supports(Capability::UniqueVersions)
+        self.primary.capabilities().supports(Capability::UniqueVersions)
     }
 
     /// Copies a due key. If that fails, the key is due again later.

@@ -25,7 +25,7 @@ const MOVE_ADVICE: &str =
     "change the URL of the replica to a new, empty store, and run `leasehold mirror set-copies`";
 
 impl Replica {
-    /// Returns the evidence for replacing the copy of `copied` by `home`, the value in the primary.
+    /// Returns the evidence for replacing the copy of `copied` by `primary`, the value in the primary.
     ///
     /// Returns `None` if the primary has the older value, and the rules forbid to copy it.
     ///
@@ -34,19 +34,19 @@ impl Replica {
         &self,
         key: &Key,
         copied: &Metadata,
-        home: &mut Object,
+        primary: &mut Object,
         rules: CopyRules<'_>,
     ) -> Result<Option<Evidence>> {
         let is_older =
-            home.metadata.modified.zip(copied.modified).is_some_and(|(home, copied)| home < copied);
+            primary.metadata.modified.zip(copied.modified).is_some_and(|(primary, copied)| primary < copied);
         if rules.supersedes(copied) && !is_older {
             return Ok(Some(Evidence::Superseded));
         }
-        self.release_connection(key, home).await?;
-        if self.is_redundant(key, copied, &home.metadata, rules).await? {
+        self.release_connection(key, primary).await?;
+        if self.is_redundant(key, copied, &primary.metadata, rules).await? {
             return Ok(Some(Evidence::Redundant));
         }
-        self.check_home_is_intact(key, copied, Some(&home.metadata), rules).await?;
+        self.check_primary_is_intact(key, copied, Some(&primary.metadata), rules).await?;
         // In a contested replica, the newer value can be a write of the other owner.
         let accepts_older = rules.own_write.is_some() || rules.accepts_older || rules.gate.is_contested();
         Ok((!is_older || accepts_older).then_some(Evidence::Unproven))
@@ -64,17 +64,17 @@ impl Replica {
         &self,
         key: &Key,
         stored: &Metadata,
-        home: Option<&mut Object>,
+        primary: Option<&mut Object>,
         rules: CopyRules<'_>,
     ) -> Result<Evidence> {
-        let has_same_size = home.as_ref().is_some_and(|home| home.metadata.size == stored.size);
-        if let Some(home) = home {
-            self.release_connection(key, home).await?;
+        let has_same_size = primary.as_ref().is_some_and(|primary| primary.metadata.size == stored.size);
+        if let Some(primary) = primary {
+            self.release_connection(key, primary).await?;
         }
         self.check_is_not_nested(key, rules).await?;
         self.check_has_no_other_owner(key).await?;
         if stored.attributes.is_empty()
-            && (has_same_size && has_same_content(&*self.home, &*self.store, key).await?
+            && (has_same_size && has_same_content(&*self.primary, &*self.store, key).await?
                 || self.is_bare_tombstone(key, stored.size).await?)
         {
             return Ok(Evidence::Redundant);
@@ -139,7 +139,7 @@ impl Replica {
             };
             let folder = &key[..start + name.len()];
             if !key.ends_with(SNAPSHOT_HISTORY)
-                && self.link.home.list(folder).stream().try_next().await?.is_none()
+                && self.link.primary.list(folder).stream().try_next().await?.is_none()
             {
                 let message = format!("{folder:?} contains {content}, which are not changed; {MOVE_ADVICE}");
                 return Err(Error::invalid_input(message).with_context("copy", key).with_store(&self.store));
@@ -154,12 +154,12 @@ impl Replica {
         &self,
         key: &Key,
         copied: &Metadata,
-        home: &Metadata,
+        primary: &Metadata,
         rules: CopyRules<'_>,
     ) -> Result<bool> {
-        let mut attributes = home.attributes.clone();
+        let mut attributes = primary.attributes.clone();
         self.attributes.remove_from(&mut attributes);
-        let can_be_equal = copied.size == home.size && copied.attributes == attributes;
+        let can_be_equal = copied.size == primary.size && copied.attributes == attributes;
         if !can_be_equal && !rules.is_repair {
             return Ok(false);
         }
@@ -168,15 +168,18 @@ impl Replica {
             stored => stored?,
         };
         let Some((_, stored)) = stored.filter(|_| can_be_equal) else { return Ok(false) };
-        let current = read_digest(&*self.home, key).await?;
-        Ok(current.is_some_and(|(current, digest)| current.version == home.version && digest == stored))
+        let current = read_digest(&*self.primary, key).await?;
+        Ok(current.is_some_and(|(current, digest)| current.version == primary.version && digest == stored))
     }
 
     /// Returns `true` if `read` describes a value that had to be read again, and the primary has
     /// another one by now.
     pub(super) async fn has_changed_while_waiting(&self, key: &Key, read: Option<&Metadata>) -> bool {
         let Some(read) = read.filter(|read| read.size > MAX_BUFFERED_BYTES) else { return false };
-        self.home.head(key).await.is_ok_and(|home| home.is_none_or(|home| home.version != read.version))
+        self.primary
+            .head(key)
+            .await
+            .is_ok_and(|primary| primary.is_none_or(|primary| primary.version != read.version))
     }
 
     /// Replaces the body by one that can wait. A server would close a connection that is not read.
@@ -187,9 +190,9 @@ impl Replica {
             object.body = body.receive(MAX_BUFFERED_BYTES).await?.into();
             return Ok(());
         }
-        let (home, key, version) = (self.home.clone(), key.clone(), object.version().clone());
+        let (primary, key, version) = (self.primary.clone(), key.clone(), object.version().clone());
         let read_again = async move {
-            match home.get(&key, GetOptions::default()).await?.found() {
+            match primary.get(&key, GetOptions::default()).await?.found() {
                 Some(object) if *object.version() == version => Ok(object.body.into_stream()),
                 _ => Err(Error::new(ErrorKind::Unavailable, "the value changed while it was copied; retry")),
             }

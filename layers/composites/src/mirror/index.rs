@@ -94,7 +94,7 @@ impl<'a> Index<'a> {
 /// replica.
 ///
 /// `stored` can be from a list or from a `head`. So only what both have in common counts.
-pub(super) fn fingerprint(link: &Link, key: &Key, home: Option<&Metadata>, stored: &Metadata) -> u64 {
+pub(super) fn fingerprint(link: &Link, key: &Key, primary: Option<&Metadata>, stored: &Metadata) -> u64 {
     let has_size = link.replica.capabilities().supports(Capability::ExactListSizes);
     let mut hasher = SipHasher13::new();
     let mut add = |text: &str, numbers: [u64; 2]| {
@@ -104,8 +104,8 @@ pub(super) fn fingerprint(link: &Link, key: &Key, home: Option<&Metadata>, store
     };
     add(key, [0, 0]);
     add(stored.version.as_str(), [if has_size { stored.size } else { 0 }, seconds(stored.modified)]);
-    if let Some(home) = home {
-        add(home.version.as_str(), [home.size, seconds(home.modified)]);
+    if let Some(primary) = primary {
+        add(primary.version.as_str(), [primary.size, seconds(primary.modified)]);
     }
     hasher.finish()
 }

@@ -54,7 +54,7 @@ impl KeptCopy {
     /// # Errors
     /// The error of the primary.
     pub async fn is_refused(&self) -> Result<bool> {
-        Ok(self.is_refused_by(self.source.home.head(&self.key).await?.as_ref()))
+        Ok(self.is_refused_by(self.source.primary.head(&self.key).await?.as_ref()))
     }
 
     /// Returns `true` if the value was replaced, and is kept only because the replica is contested.
@@ -90,7 +90,7 @@ impl Replica {
     /// has its key.
     pub(super) async fn recover(&self, value: &KeptCopy) -> Result<bool> {
         let key = &value.key;
-        let current = self.home.head(key).await?;
+        let current = self.primary.head(key).await?;
         if value.is_refused_by(current.as_ref()) {
             return Ok(false);
         }
@@ -100,8 +100,8 @@ impl Replica {
         let condition =
             current.map_or(Precondition::Absent, |current| Precondition::Matches(current.version));
         let options = PutOptions::from(condition).attributes(attributes);
-        self.home.put(key, body, options).await?;
-        self.home.flush().await?;
+        self.primary.put(key, body, options).await?;
+        self.primary.flush().await?;
         self.copy_key(key, None).await.map(|()| true)
     }
 

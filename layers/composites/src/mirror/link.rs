@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The next step if the primary has gone back in time.
-const OLDER_HOME_ADVICE: &str = "if the current primary is lost, run `leasehold mirror restore` with a new, empty \
+const OLDER_PRIMARY_ADVICE: &str = "if the current primary is lost, run `leasehold mirror restore` with a new, empty \
                                  store; `leasehold mirror run --help` explains how to accept the older one";
 
 const RESTORE_ADVICE: &str =
@@ -25,7 +25,7 @@ const RESTORE_ADVICE: &str =
 /// A primary and one of its replicas.
 #[derive(Clone, Debug)]
 pub(super) struct Link {
-    pub(super) home: Store,
+    pub(super) primary: Store,
     /// The stores between which the keys of the primary are divided.
     pub(super) parts: Vec<Store>,
     pub(super) replica: Store,
@@ -42,7 +42,7 @@ pub(super) struct Link {
 pub(super) struct PassRecord {
     /// The random ID of the primary.
     #[serde(rename = "home")]
-    pub(super) home: String,
+    pub(super) primary: String,
     /// The number of syncs in which no key failed.
     #[serde(rename = "passes")]
     pub(super) passes: u64,
@@ -73,7 +73,7 @@ impl PassRecord {
 
     /// Returns this record with the current name of the primary of `link`.
     fn seen_through(self, link: &Link) -> Self {
-        Self { address: Some(link.home.to_string()), ..self }
+        Self { address: Some(link.primary.to_string()), ..self }
     }
 }
 
@@ -85,7 +85,7 @@ impl Link {
     /// values of another primary, or if the primary has gone back in time.
     pub(super) async fn open_gate(&self, options: MirrorOptions) -> Result<Gate> {
         let is_tied = self.check_replica().await?;
-        let gate = match is_tied && options.accepts_older_home {
+        let gate = match is_tied && options.accepts_older_primary {
             true => self.accept_older_home(options.gate).await,
             false => Box::pin(self.gates().open(options.gate)).await,
         };
@@ -95,7 +95,7 @@ impl Link {
     /// Works like [`open_gate`](Self::open_gate), and repeats the refusal of an earlier sync.
     pub(super) async fn open_gate_of_sync(&self, options: MirrorOptions) -> Result<Gate> {
         let gate = self.open_gate(options).await?;
-        if !options.accepts_older_home {
+        if !options.accepts_older_primary {
             self.check_was_not_older().await?;
         }
         Ok(gate)
@@ -116,16 +116,18 @@ impl Link {
 
     /// Checks that the primary has not gone back in time. Accepts a clone, and writes nothing.
     pub(super) async fn check_age(&self) -> Result<()> {
-        self.check_home().await?;
+        self.check_primary().await?;
         self.gates().check_age().await.map(drop).map_err(explain_refusal)
     }
 
     /// Makes the replica follow a primary that was restored from it, or adopted.
-    pub(super) async fn replace_home(&self) -> Result<()> {
+    pub(super) async fn replace_primary(&self) -> Result<()> {
         self.gates().replace_decider(GateOptions::default()).await?;
-        let home = self.ensure_home_id().await?;
+        let primary = self.ensure_primary_id().await?;
         let follow = |record: Option<PassRecord>| {
-            Change::Put(PassRecord { home: home.clone(), ..record.unwrap_or_default() }.seen_through(self))
+            Change::Put(
+                PassRecord { primary: primary.clone(), ..record.unwrap_or_default() }.seen_through(self),
+            )
         };
         self.replica.update_json(self.record_key(), follow).await.map(drop)
     }
@@ -133,21 +135,21 @@ impl Link {
     /// Gives a restored store the ids and the age of the primary that the replica follows.
     pub(super) async fn inherit(&self) -> Result<()> {
         let Some(record) = self.pass_record().await? else { return Ok(()) };
-        self.home.put(self.id_key(), record.home).await?;
-        Gate::inherit(&self.home, &self.replica, &self.gate_name()).await
+        self.primary.put(self.id_key(), record.primary).await?;
+        Gate::inherit(&self.primary, &self.replica, &self.gate_name()).await
     }
 
     /// Returns `true` if the replica names this primary, and `false` if it names none.
     ///
     /// # Errors
     /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if it names another one.
-    pub(super) async fn check_home(&self) -> Result<bool> {
-        let (record, early_id) = Box::pin(try_join(self.pass_record(), self.home_id().map(Ok))).await?;
+    pub(super) async fn check_primary(&self) -> Result<bool> {
+        let (record, early_id) = Box::pin(try_join(self.pass_record(), self.primary_id().map(Ok))).await?;
         match record {
             None => Ok(false),
-            Some(record) if Some(&record.home) == early_id?.as_ref() => Ok(true),
+            Some(record) if Some(&record.primary) == early_id?.as_ref() => Ok(true),
             // Another process may have written the id and the record since the first read.
-            Some(record) if Some(&record.home) == self.home_id().await?.as_ref() => Ok(true),
+            Some(record) if Some(&record.primary) == self.primary_id().await?.as_ref() => Ok(true),
             Some(_) => {
                 let message = "the replica has the values of another primary, so nothing was changed; check \
                                all URLs, and if that primary is lost, run `leasehold mirror restore`; if a restore \
@@ -175,7 +177,7 @@ impl Link {
         let mut record = if is_clone { record } else { record.seen_through(self) };
         *(if report.failed == 0 { &mut record.passes } else { record.partial.get_or_insert(0) }) += 1;
         if report.missed().is_none() {
-            let now = self.home.environment().clock.wall().duration_since(SystemTime::UNIX_EPOCH);
+            let now = self.primary.environment().clock.wall().duration_since(SystemTime::UNIX_EPOCH);
             record.last = now.unwrap_or_default().as_secs();
         }
         match self.replica.put(self.record_key(), Json(record)).if_match(version).await {
@@ -194,11 +196,11 @@ impl Link {
     }
 
     /// Returns the error for a key whose value in the primary is older than its copy.
-    pub(super) fn older_home(&self, key: &str) -> Error {
-        let Self { home, replica, .. } = self;
+    pub(super) fn older_primary(&self, key: &str) -> Error {
+        let Self { primary, replica, .. } = self;
         Error::invalid_input(format!(
-            "{home} has an older value of {key:?} than its replica {replica}, or has lost it, now or in the last \
-             sync, so the replica was not changed further; {OLDER_HOME_ADVICE}"
+            "{primary} has an older value of {key:?} than its replica {replica}, or has lost it, now or in the last \
+             sync, so the replica was not changed further; {OLDER_PRIMARY_ADVICE}"
         ))
         .with_refusal(Refusal::OldCopy)
     }
@@ -208,10 +210,10 @@ impl Link {
         format!("{}id", self.folder)
     }
 
-    /// Works like [`check_home`](Self::check_home), and refuses a replica that was emptied after
+    /// Works like [`check_primary`](Self::check_primary), and refuses a replica that was emptied after
     /// the mirror was opened.
     async fn check_replica(&self) -> Result<bool> {
-        let is_tied = self.check_home().await?;
+        let is_tied = self.check_primary().await?;
         if !is_tied && Box::pin(find(&self.replica)).await?.1.is_none() {
             return Err(unrecorded_replica(&self.replica));
         }
@@ -233,8 +235,8 @@ impl Link {
     /// A clone in another place has not replaced the original.
     pub(super) async fn adopt_backup(&self, is_dry_run: bool) -> Result<bool> {
         let address = self.pass_record().await?.and_then(|record| record.address);
-        Ok(address.is_none_or(|address| address == self.home.to_string())
-            && self.check_home().await?
+        Ok(address.is_none_or(|address| address == self.primary.to_string())
+            && self.check_primary().await?
             && self.adopt_clones(is_dry_run).await?)
     }
 
@@ -256,10 +258,10 @@ impl Link {
     async fn tie(&self, gate: Result<Gate>, is_tied: bool) -> Result<Gate> {
         let gate = gate.map_err(explain_refusal)?;
         if !is_tied && !gate.is_dry_run() {
-            let record =
-                PassRecord { home: self.ensure_home_id().await?, ..Default::default() }.seen_through(self);
+            let record = PassRecord { primary: self.ensure_primary_id().await?, ..Default::default() }
+                .seen_through(self);
             match self.replica.put(self.record_key(), Json(record)).if_absent().await {
-                Err(error) if error.is_conflict() => _ = self.check_home().await?,
+                Err(error) if error.is_conflict() => _ = self.check_primary().await?,
                 result => _ = result?,
             }
         }
@@ -267,7 +269,12 @@ impl Link {
     }
 
     fn gates(&self) -> PartGates<'_> {
-        PartGates { decider: &self.home, parts: &self.parts, target: &self.replica, name: self.gate_name() }
+        PartGates {
+            decider: &self.primary,
+            parts: &self.parts,
+            target: &self.replica,
+            name: self.gate_name(),
+        }
     }
 
     fn gate_name(&self) -> String {
@@ -278,12 +285,12 @@ impl Link {
         format!("{}copy-of-{}", self.folder, self.name)
     }
 
-    pub(super) async fn home_id(&self) -> Result<Option<String>> {
-        let Some(object) = self.home.get(self.id_key()).await? else { return Ok(None) };
+    pub(super) async fn primary_id(&self) -> Result<Option<String>> {
+        let Some(object) = self.primary.get(self.id_key()).await? else { return Ok(None) };
         let id = object.bytes().await?;
         match Frame::of(&id) {
             // The layers above the mirror have written it before the store became a primary.
-            Some(_) => Ok(StoreId::read(&self.home).await?.map(|id| id.to_string())),
+            Some(_) => Ok(StoreId::read(&self.primary).await?.map(|id| id.to_string())),
             None => Ok(Some(String::from_utf8_lossy(&id).into_owned())),
         }
     }
@@ -292,13 +299,13 @@ impl Link {
     ///
     /// It is the `StoreId`, unless a replica is a combined store: all records are in a deeper
     /// folder then.
-    async fn ensure_home_id(&self) -> Result<String> {
-        if let Some(id) = self.home_id().await? {
+    async fn ensure_primary_id(&self) -> Result<String> {
+        if let Some(id) = self.primary_id().await? {
             return Ok(id);
         }
-        let id = self.home.environment().random_id();
-        match self.home.put(self.id_key(), id.clone()).if_absent().await {
-            Err(error) if error.is_conflict() => self.home_id().await?.ok_or(error),
+        let id = self.primary.environment().random_id();
+        match self.primary.put(self.id_key(), id.clone()).if_absent().await {
+            Err(error) if error.is_conflict() => self.primary_id().await?.ok_or(error),
             result => result.map(|_| id),
         }
     }
@@ -309,7 +316,7 @@ fn explain_refusal(error: Error) -> Error {
     match Refusal::of(&error) {
         Some(refusal @ (Refusal::OldCopy | Refusal::Foreign)) => {
             // The error for an old copy says how to accept it, and that also works for a clone.
-            let advice = if refusal == Refusal::OldCopy { RESTORE_ADVICE } else { OLDER_HOME_ADVICE };
+            let advice = if refusal == Refusal::OldCopy { RESTORE_ADVICE } else { OLDER_PRIMARY_ADVICE };
             Error::invalid_input(format!("{}, or, {advice}", error.message())).with_refusal(refusal)
         }
         _ => error,
@@ -323,7 +330,7 @@ mod tests {
     #[test]
     fn record_matches_the_sample() {
         let record =
-            PassRecord { home: "7f".to_owned(), passes: 2, last: 1_700_000_000, ..Default::default() };
+            PassRecord { primary: "7f".to_owned(), passes: 2, last: 1_700_000_000, ..Default::default() };
         assert_eq!(
             record.last_pass(),
             SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(1_700_000_000))

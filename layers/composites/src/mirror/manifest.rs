@@ -75,7 +75,7 @@ impl Replica {
         // Otherwise each of many removals would upload the same content.
         let _turn = self.manifest_turn.acquire().await.expect("the semaphore is never closed");
         let copied = self.copy_unless_older(key, CopyRules { is_repair: false, ..rules }).await?;
-        Ok(copied != Copied::HomeIsOlder)
+        Ok(copied != Copied::PrimaryIsOlder)
     }
 
     /// Content is written once, so a list shows whether the replica has it.
@@ -84,11 +84,11 @@ impl Replica {
         let is_content = |Entry { key, .. }: &Entry| {
             matches!(Order::of(key), Some(Order::Content { .. })) && self.scope.contains(key)
         };
-        let missing = pair_lists(self.home.list(options()), self.store.list(options())).try_filter_map(
-            |(home, stored)| ready(Ok(home.filter(|home| stored.is_none() && is_content(home)))),
+        let missing = pair_lists(self.primary.list(options()), self.store.list(options())).try_filter_map(
+            |(primary, stored)| ready(Ok(primary.filter(|primary| stored.is_none() && is_content(primary)))),
         );
         let copy = |Entry { key, .. }| async move {
-            let Some(value) = self.home.get(&key, GetOptions::default()).await?.found() else {
+            let Some(value) = self.primary.get(&key, GetOptions::default()).await?.found() else {
                 return Ok(());
             };
             let rules = CopyRules { own_write: None, ..rules };

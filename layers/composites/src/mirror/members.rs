@@ -40,8 +40,8 @@ impl Mirror {
     /// # Errors
     /// The error of the store.
     #[doc(hidden)]
-    pub async fn recorded_replicas(home: &Store) -> Result<Option<usize>> {
-        Ok(active_record(home).await?.and_then(|record| record.copies))
+    pub async fn recorded_replicas(primary: &Store) -> Result<Option<usize>> {
+        Ok(active_record(primary).await?.and_then(|record| record.copies))
     }
 
     /// Copies all values from the replicas to the primary, and opens the mirror.
@@ -105,23 +105,23 @@ impl Mirror {
                 record.filter(|record| record.phase == Phase::Active).map_or(1, |record| record.depth()),
             );
         }
-        let record = active_record(&self.home).await?;
-        let home =
-            record.as_ref().filter(|record| record.role == Role::Home && record.settings() == SETTINGS);
-        let (mut is_new, mut is_home) = (Vec::new(), home.is_some());
+        let record = active_record(&self.primary).await?;
+        let primary =
+            record.as_ref().filter(|record| record.role == Role::Primary && record.settings() == SETTINGS);
+        let (mut is_new, mut is_primary) = (Vec::new(), primary.is_some());
         for store in &self.replicas {
             let Replica { link, attributes, .. } =
-                Replica::new(&self.home, store, self.scope(reserved.clone()));
-            let is_tied = link.check_home().await?;
+                Replica::new(&self.primary, store, self.scope(reserved.clone()));
+            let is_tied = link.check_primary().await?;
             // The primary may have lost its record.
-            is_home |= is_tied && record.is_none();
+            is_primary |= is_tied && record.is_none();
             let is_known = match active_record(store).await? {
                 Some(other)
                     if is_replica(&other)
-                        && (is_tied || home.is_some_and(|home| home.origin() == other.origin())) =>
+                        && (is_tied || primary.is_some_and(|primary| primary.origin() == other.origin())) =>
                 {
-                    if let Some(home) = home {
-                        check_may_return(&link, &other, home).await?;
+                    if let Some(primary) = primary {
+                        check_may_return(&link, &other, primary).await?;
                     }
                     true
                 }
@@ -137,7 +137,7 @@ impl Mirror {
                 // A clone or an old backup of the primary would take the replica away from the
                 // current primary.
                 if link.check_gate().await?.is_clone() {
-                    return Err(Identity::refuse_clone(&self.home));
+                    return Err(Identity::refuse_clone(&self.primary));
                 }
             }
             if !is_known && has_foreign_key(store, &attributes).await? {
@@ -146,10 +146,10 @@ impl Mirror {
             }
             is_new.push(!is_known || !is_tied && !has_keys(store).await?);
         }
-        if !is_home {
+        if !is_primary {
             let message = "the store is not the primary of a mirror; check the URL, and if the primary is lost, run \
                            `leasehold mirror restore`";
-            return Err(Error::invalid_input(message).with_store(&self.home));
+            return Err(Error::invalid_input(message).with_store(&self.primary));
         }
         Ok(CopiesPlan { is_new, mirror: self.clone() })
     }
@@ -176,7 +176,7 @@ impl CopiesPlan {
             }
         }
         // If the primary has lost its record, a replica knows the mirror.
-        let mut anchor = &self.mirror.home;
+        let mut anchor = &self.mirror.primary;
         for member in members.iter().rev() {
             if active_record(member.store).await?.is_some() {
                 anchor = member.store;
@@ -191,15 +191,15 @@ impl CopiesPlan {
 /// Refuses a replica that is not a current one, unless its last sync was with this very primary.
 ///
 /// To an adopted clone, the replicas of its original look like ones that it has removed.
-async fn check_may_return(link: &Link, replica: &Record, home: &Record) -> Result<()> {
-    if home.changing.is_some() {
+async fn check_may_return(link: &Link, replica: &Record, primary: &Record) -> Result<()> {
+    if primary.changing.is_some() {
         return Ok(());
     }
-    if replica.id == home.id {
-        return if replica.changing.is_some() { Ok(()) } else { replica.check_clone(&link.replica, home) };
+    if replica.id == primary.id {
+        return if replica.changing.is_some() { Ok(()) } else { replica.check_clone(&link.replica, primary) };
     }
     match link.pass_record().await?.and_then(|record| record.address) {
-        Some(other) if other != link.home.to_string() => {
+        Some(other) if other != link.primary.to_string() => {
             let message = format!(
                 "the store was last synced with {other}, which may still need it; check the URLs, or use an empty store"
             );

@@ -10,7 +10,7 @@ use leasehold_core::safety::GateOptions;
 #[must_use]
 pub struct MirrorOptions {
     pub(super) gate: GateOptions,
-    pub(super) accepts_older_home: bool,
+    pub(super) accepts_older_primary: bool,
     pub(super) replaces_foreign: bool,
 }
 
@@ -43,7 +43,7 @@ impl MirrorOptions {
     ///
     /// The older primary lacks the last unique ids. Skip them before you start processes again.
     pub fn accept_older_home(mut self) -> Self {
-        self.accepts_older_home = true;
+        self.accepts_older_primary = true;
         self
     }
 

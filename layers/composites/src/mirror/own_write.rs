@@ -26,7 +26,7 @@ impl OwnWrite {
     /// Describes a write of `key` that is about to start. `if_absent` says that it succeeds only if
     /// the key does not exist.
     pub(super) async fn before(
-        home: &dyn StorageAdapter,
+        primary: &dyn StorageAdapter,
         key: &Key,
         if_absent: bool,
         clock: &dyn Clock,
@@ -36,10 +36,10 @@ impl OwnWrite {
             return Self::Created { started };
         }
         // On a bucket, the read would double the time of the write, and times are only seconds.
-        if !home.capabilities().supports(Capability::UniqueVersions) {
+        if !primary.capabilities().supports(Capability::UniqueVersions) {
             return Self::Unchecked;
         }
-        match home.head(key).await {
+        match primary.head(key).await {
             Ok(Some(Metadata { modified: None, .. })) => Self::Unchecked,
             Ok(Some(Metadata { modified, .. })) => Self::Checked { previous: modified, started },
             // A damaged value must stay replaceable, and its copy is worth keeping.

@@ -20,7 +20,7 @@ const BATCH_KEYS: usize = 4096;
 #[derive(Debug)]
 pub(super) struct Pair {
     pub(super) key: Key,
-    pub(super) home: Option<Metadata>,
+    pub(super) primary: Option<Metadata>,
     pub(super) stored: Option<Metadata>,
 }
 
@@ -29,12 +29,12 @@ impl Replica {
     pub(super) fn pairs(self: &Arc<Self>, omitted: &OmittedNames) -> BoxStream<'static, Result<Vec<Pair>>> {
         let mut counted = ListOptions::default();
         counted.omitted = Some(omitted.clone());
-        let pair = |(home, stored): (Option<Entry>, Option<Entry>)| Pair {
-            key: home.as_ref().or(stored.as_ref()).expect("each pair has an entry").key.clone(),
-            home: home.map(|entry| entry.metadata),
+        let pair = |(primary, stored): (Option<Entry>, Option<Entry>)| Pair {
+            key: primary.as_ref().or(stored.as_ref()).expect("each pair has an entry").key.clone(),
+            primary: primary.map(|entry| entry.metadata),
             stored: stored.map(|entry| entry.metadata),
         };
-        let pairs = pair_lists(self.in_scope(self.home.list(counted)), self.stored_entries());
+        let pairs = pair_lists(self.in_scope(self.primary.list(counted)), self.stored_entries());
         pairs.map_ok(pair).try_chunks(BATCH_KEYS).map_err(|error| error.1).boxed()
     }
 
@@ -68,9 +68,9 @@ pub(super) async fn visit_pairs<F: Future<Output = Result<()>>>(
     pairs: Vec<Pair>,
     visit: impl Fn(Pair) -> F,
 ) -> Result<()> {
-    let (at_home, others): (Vec<_>, Vec<_>) = pairs.into_iter().partition(|pair| pair.home.is_some());
+    let (in_primary, others): (Vec<_>, Vec<_>) = pairs.into_iter().partition(|pair| pair.primary.is_some());
     let is_manifest = |pair: &Pair| matches!(Order::of(&pair.key), Some(Order::Manifest { .. }));
-    let (manifests, values) = at_home.into_iter().partition(is_manifest);
+    let (manifests, values) = in_primary.into_iter().partition(is_manifest);
     for pairs in [values, manifests, others] {
         visit_at_a_time(limit, stream::iter(pairs).map(Ok), &visit).await?;
     }

@@ -18,10 +18,10 @@ use parking_lot::Mutex;
 
 use super::{
     copy::{Copied, CopyRules, Replica},
-    home_clock::HomeClock,
     index::{Index, fingerprint, seconds},
     options::MirrorOptions,
     pairs::{Pair, visit_pairs},
+    primary_clock::PrimaryClock,
     references::may_be_final,
     report::PassReport,
     source_mark::{Stored, absent_at, found_tombstone, with_absent_at},
@@ -67,7 +67,7 @@ struct Pass<'a> {
     rules: CopyRules<'a>,
     memory: Memory,
     max_keys: usize,
-    clock: HomeClock<'a>,
+    clock: PrimaryClock<'a>,
     /// The number of syncs before this one that have compared all keys.
     scans: u64,
     /// The counters of the syncs over all replicas.
@@ -97,14 +97,14 @@ impl Replica {
         let record = self.link.pass_record().await?.unwrap_or_default();
         let previous = self.link.report().await?.index;
         let (overflows, omitted) = (self.due.overflows(), OmittedNames::default());
-        let capabilities = self.home.capabilities().intersection(self.store.capabilities());
+        let capabilities = self.primary.capabilities().intersection(self.store.capabilities());
         let own_folders = Mutex::<HashSet<_>>::default();
         let pass = Pass {
             replica: &self,
             rules: CopyRules { own_folders: Some(&own_folders), ..CopyRules::of_pass(&gate, options) },
             memory: Memory::default(),
             max_keys: (max_keys(&capabilities) / replicas).max(MAX_CONCURRENT_KEYS),
-            clock: HomeClock::read(&self.link).await?,
+            clock: PrimaryClock::read(&self.link).await?,
             scans: record.scans(),
             stats,
             report: Mutex::new(PassReport { failed: unmerged, ..PassReport::default() }),
@@ -117,7 +117,7 @@ impl Replica {
                 return Ok(());
             }
             gate.checkpoint().await?;
-            LayerRecord::copy(&self.link.home, &self.link.replica).await
+            LayerRecord::copy(&self.link.primary, &self.link.replica).await
         };
         let result = result.await;
         stats.lock().omitted += omitted.count();
@@ -147,11 +147,12 @@ impl Pass<'_> {
             // A store writes its record before its values. So a later check covers all listed keys.
             self.rules.own_folders.inspect(|own| own.lock().clear());
             let last_key = batch.last().expect("a batch is not empty").key.clone();
-            self.report.lock().keys += batch.iter().filter(|pair| pair.home.is_some()).count() as u64;
+            self.report.lock().keys += batch.iter().filter(|pair| pair.primary.is_some()).count() as u64;
             let (mut equal, mut unknown) = (Vec::new(), Vec::new());
             for pair in batch {
                 // The index of an earlier release also has the tombstones that can be deleted.
-                let stored = pair.stored.as_ref().filter(|_| pair.home.is_some() || !may_be_final(&pair.key));
+                let stored =
+                    pair.stored.as_ref().filter(|_| pair.primary.is_some() || !may_be_final(&pair.key));
                 match stored.map(|stored| self.fingerprint(&pair, stored)) {
                     Some(listed) if index.contains(&pair.key, listed).await? => equal.push(listed),
                     _ => unknown.push(pair),
@@ -173,10 +174,10 @@ impl Pass<'_> {
         let mut stats = self.stats.lock();
         stats.compared += 1;
         match result {
-            Ok((Copied::HomeIsOlder, _)) => {
+            Ok((Copied::PrimaryIsOlder, _)) => {
                 // In a bucket, a slow upload has the time of its start, so each sync decides again.
                 self.report.lock().older = self.replica.has_unique_versions().then(|| pair.key.to_string());
-                return Err(self.replica.link.older_home(&pair.key));
+                return Err(self.replica.link.older_primary(&pair.key));
             }
             Ok((copied, stored)) => {
                 stats.copied += u64::from(matches!(copied, Copied::Written { .. }));
@@ -202,21 +203,21 @@ impl Pass<'_> {
     /// Also returns the metadata in the replica, if the next sync can skip the key while both
     /// entries stay the same.
     async fn compare(&self, pair: &Pair) -> Result<(Copied, Option<Metadata>)> {
-        let (replica, Pair { key, home, stored: listed }) = (self.replica, pair);
-        let size = home.iter().chain(listed).map(|listed| listed.size).max().unwrap_or(0);
+        let (replica, Pair { key, primary, stored: listed }) = (self.replica, pair);
+        let size = primary.iter().chain(listed).map(|listed| listed.size).max().unwrap_or(0);
         let rules = CopyRules { memory: Some((&self.memory, size)), ..self.rules };
         // A list may show another time than `head`, so the next list is more like this one.
         let as_listed = |stored: Metadata| listed.clone().filter(|listed| listed.version == stored.version);
         if listed.is_some()
-            && (home.is_none() || replica.has_unique_versions())
+            && (primary.is_none() || replica.has_unique_versions())
             && let Some(stored) = replica.store.head(key).await?
         {
-            match (replica.read_stored(stored.clone())?, home) {
-                (Stored::Copy(copied), Some(home)) if copied.version == home.version => {
+            match (replica.read_stored(stored.clone())?, primary) {
+                (Stored::Copy(copied), Some(primary)) if copied.version == primary.version => {
                     // A truncated file keeps the attribute with its version.
-                    if copied.size < home.size
-                        && replica.home.capabilities().supports(Capability::ExactListSizes)
-                        && Box::pin(starts_with(&*replica.home, &*replica.store, key)).await?
+                    if copied.size < primary.size
+                        && replica.primary.capabilities().supports(Capability::ExactListSizes)
+                        && Box::pin(starts_with(&*replica.primary, &*replica.store, key)).await?
                     {
                         let repair = CopyRules { is_repair: true, ..rules };
                         return Ok((Box::pin(replica.copy_unless_older(key, repair)).await?, None));
@@ -240,19 +241,20 @@ impl Pass<'_> {
             }
         }
         // This must be decided before the primary is read.
-        let settled =
-            home.as_ref().filter(|home| self.clock.is_settled(home) && !self.rules.gate.is_dry_run());
+        let settled = primary
+            .as_ref()
+            .filter(|primary| self.clock.is_settled(primary) && !self.rules.gate.is_dry_run());
         let copied = replica.copy_unless_older(key, rules).await?;
-        let Some(home) = settled else { return Ok((copied, None)) };
-        let stored = replica.store.head(key).await?.filter(|stored| self.is_copy_of(stored, home));
+        let Some(primary) = settled else { return Ok((copied, None)) };
+        let stored = replica.store.head(key).await?.filter(|stored| self.is_copy_of(stored, primary));
         Ok((copied, if copied == Copied::Unchanged { stored.and_then(as_listed) } else { stored }))
     }
 
     /// Returns `true` if `stored` was copied from the value that the list of the primary has shown.
-    fn is_copy_of(&self, stored: &Metadata, home: &Metadata) -> bool {
+    fn is_copy_of(&self, stored: &Metadata, primary: &Metadata) -> bool {
         let Ok(Stored::Copy(copied)) = self.replica.read_stored(stored.clone()) else { return false };
-        copied.version == home.version
-            && (self.replica.has_unique_versions() || seconds(copied.modified) == seconds(home.modified))
+        copied.version == primary.version
+            && (self.replica.has_unique_versions() || seconds(copied.modified) == seconds(primary.modified))
     }
 
     fn has_conditional_delete(&self) -> bool {
@@ -260,7 +262,7 @@ impl Pass<'_> {
     }
 
     fn fingerprint(&self, pair: &Pair, stored: &Metadata) -> u64 {
-        fingerprint(&self.replica.link, &pair.key, pair.home.as_ref(), stored)
+        fingerprint(&self.replica.link, &pair.key, pair.primary.as_ref(), stored)
     }
 
     /// Returns `true` if another replica may have missed the acknowledged delete of `key`.

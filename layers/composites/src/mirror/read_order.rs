@@ -20,8 +20,8 @@ const COPY_WAIT: Duration = Duration::from_millis(100);
 /// The stores from which a mirror reads, and the order in which it asks them.
 #[derive(Debug)]
 pub(super) struct ReadOrder {
-    pub(super) home: Arc<dyn StorageAdapter>,
-    pub(super) home_breaker: CircuitBreaker,
+    pub(super) primary: Arc<dyn StorageAdapter>,
+    pub(super) primary_breaker: CircuitBreaker,
     /// The replicas to ask if the primary fails.
     pub(super) replicas: Arc<[CopyTask]>,
     /// The index of a replica that is asked before the primary, because it is nearer.
@@ -46,7 +46,7 @@ impl ReadOrder {
                     None => Box::pin(self.fetch(key, &request)).await?,
                 }
             }
-            _ => self.read_home(key, &request).await?,
+            _ => self.read_primary(key, &request).await?,
         };
         Ok(match result {
             GetResult::Found(object) => GetResult::Found(self.continue_if_interrupted(key, object)),
@@ -58,10 +58,10 @@ impl ReadOrder {
     ///
     /// Otherwise a loop of `get` and `compare_and_swap` would fail until the next sync.
     pub(super) async fn read_latest(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
-        let (result, copy) = join(self.home.get(key, options), self.nearest_copy(key)).await;
-        if let (Ok(home), Some((nearest, copied))) = (&result, copy)
-            && !matches!(home, GetResult::NotModified)
-            && condition_of(home) != copied
+        let (result, copy) = join(self.primary.get(key, options), self.nearest_copy(key)).await;
+        if let (Ok(primary), Some((nearest, copied))) = (&result, copy)
+            && !matches!(primary, GetResult::NotModified)
+            && condition_of(primary) != copied
         {
             nearest.copy_soon(key, None);
         }
@@ -88,12 +88,12 @@ impl ReadOrder {
     }
 
     /// Reads from the primary, or from a replica if the primary fails.
-    async fn read_home(&self, key: &Key, request: &ReadRequest) -> Result<GetResult> {
-        let result = match self.attempt(&self.home_breaker, request.send(&*self.home, key)).await {
+    async fn read_primary(&self, key: &Key, request: &ReadRequest) -> Result<GetResult> {
+        let result = match self.attempt(&self.primary_breaker, request.send(&*self.primary, key)).await {
             Err(error) if fails_over(&error) => Box::pin(self.read_replicas(key, request)).await.ok_or(error),
             result => result,
         };
-        result.map_err(|error| error.with_context(request.operation(), key).with_store(&self.home))
+        result.map_err(|error| error.with_context(request.operation(), key).with_store(&self.primary))
     }
 
     /// Reads from the replica that is nearer than the primary. Returns `None` if the primary must
@@ -111,7 +111,7 @@ impl ReadOrder {
 
     /// Reads a key that the nearest replica lacks. The next read can use the replica.
     async fn fetch(&self, key: &Key, request: &ReadRequest) -> Result<GetResult> {
-        let result = self.read_home(key, request).await?;
+        let result = self.read_primary(key, request).await?;
         if let (GetResult::Found(_), Some(nearest)) = (&result, self.nearest) {
             self.replicas[nearest].copy_soon(key, None);
         }
@@ -170,7 +170,7 @@ impl ReadOrder {
 
     /// Lists the keys of the primary. If the primary fails, a complete replica continues the list.
     pub(super) fn list(self: &Arc<Self>, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
-        let entries = self.home.list(options.clone());
+        let entries = self.primary.list(options.clone());
         let list = RestOfList { order: self.clone(), options, entries, replica: None };
         stream::try_unfold(list, RestOfList::next).boxed()
     }
@@ -220,7 +220,7 @@ impl RestOfList {
     async fn next(mut self) -> Result<Option<(Entry, Self)>> {
         loop {
             let breaker = match self.replica {
-                None => &self.order.home_breaker,
+                None => &self.order.primary_breaker,
                 Some(index) => &self.order.replicas[index].replica.breaker,
             };
             let next = async { self.entries.next().await.transpose() };
@@ -284,8 +284,8 @@ impl RestOfBody {
                     self.order.attempt(&replica.breaker, Box::pin(replica.read(&self.key, &request))).await
                 }
                 None => {
-                    let read = request.send(&*self.order.home, &self.key);
-                    self.order.attempt(&self.order.home_breaker, read).await.map(Some)
+                    let read = request.send(&*self.order.primary, &self.key);
+                    self.order.attempt(&self.order.primary_breaker, read).await.map(Some)
                 }
             };
             if let Ok(Some(GetResult::Found(object))) = result

@@ -64,7 +64,7 @@ impl Replica {
     /// Returns `false` if a combined store around the mirror can move keys out of it.
     pub(super) async fn keeps_its_keys(&self) -> Result<bool> {
         // A hot store keeps a stub, and a cold store only loses unused values.
-        let outer = Membership::read_enclosing(&self.link.home).await?;
+        let outer = Membership::read_enclosing(&self.link.primary).await?;
         Ok(outer.is_none_or(|outer| matches!(outer.role(), Role::Hot | Role::Cold)))
     }
 
@@ -102,7 +102,7 @@ impl Replica {
     ) -> Result<HashSet<T>> {
         let mut used = HashSet::new();
         // The primary may have lost an index, too.
-        for store in [&self.link.home, &self.link.replica] {
+        for store in [&self.link.primary, &self.link.replica] {
             for folder in Vec::from_iter(catalog.ids().map(snapshots::index_folder)) {
                 for part in store.list(format!("{namespace}{folder}")).await? {
                     let text = self.read_decoded(store, &part.key).await?;
@@ -118,7 +118,7 @@ impl Replica {
     async fn read_root(&self, partition: &str) -> Result<Option<Root>> {
         let key = format!("{partition}{}", log::ROOT);
         let read = |store| self.read_manifest(store, &key, log::NEWEST_FORMAT.into());
-        match read(&self.link.home).await? {
+        match read(&self.link.primary).await? {
             // The primary may have lost the root, too. A lost catalog stops the whole sync.
             None => read(&self.link.replica).await,
             root => Ok(root),
@@ -127,7 +127,7 @@ impl Replica {
 
     async fn read_catalog(&self, namespace: &str) -> Result<Option<Finished>> {
         let key = format!("{namespace}{}", snapshots::CATALOG);
-        self.read_manifest(&self.link.home, &key, snapshots::FORMAT).await
+        self.read_manifest(&self.link.primary, &key, snapshots::FORMAT).await
     }
 
     /// Returns `None` if the manifest is absent or damaged. `newest` is its last known format.

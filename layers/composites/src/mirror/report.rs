@@ -60,7 +60,7 @@ impl Link {
 
     /// Refuses a primary in which the last sync has found an older value.
     pub(super) async fn check_was_not_older(&self) -> Result<()> {
-        self.report().await?.older.map_or(Ok(()), |key| Err(self.older_home(&key)))
+        self.report().await?.older.map_or(Ok(()), |key| Err(self.older_primary(&key)))
     }
 
     pub(super) async fn put_report(&self, content: &PassReport) -> Result<()> {

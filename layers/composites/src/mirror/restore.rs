@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use super::{
     Scope,
     copy::Replica,
-    new_home::NewHome,
+    new_primary::NewPrimary,
     require_writable,
     restore_values::{RestoreStats, Sources},
 };
@@ -61,7 +61,7 @@ pub struct RestorePlan {
     /// A surviving underlying store that knows the combined store, if one does.
     anchor: Store,
     reserved: ReservedKeys,
-    homes: Vec<NewHome>,
+    primaries: Vec<NewPrimary>,
     /// Whether the replicas have changed since an earlier restore into the new stores began.
     is_outdated: bool,
     allows_incomplete: bool,
@@ -87,20 +87,20 @@ impl RestorePlan {
         let has_record = check_survivors(&as_members(&survivors), is_source).await?;
         let anchor = survivors[has_record.iter().position(|has_record| *has_record).unwrap_or(0)].1.clone();
         let sources = |index: usize, reserved: &ReservedKeys| {
-            let (home, scope) = (members[index].store, scope(index, reserved));
-            let replica = |(_, store): &(Role, Store)| Arc::new(Replica::new(home, store, scope.clone()));
+            let (primary, scope) = (members[index].store, scope(index, reserved));
+            let replica = |(_, store): &(Role, Store)| Arc::new(Replica::new(primary, store, scope.clone()));
             Sources(survivors.iter().map(replica).collect())
         };
         let checked = MemberChange::check(&anchor, &as_members(&survivors)).await?;
-        let (mut reserved, home_id) = find_depth(checked, |reserved| sources(lost[0], reserved)).await?;
+        let (mut reserved, primary_id) = find_depth(checked, |reserved| sources(lost[0], reserved)).await?;
         // Without records, the ID would be random, and an interrupted restore could not continue.
-        if let Some(id) = home_id.as_ref().filter(|_| !has_record.contains(&true)) {
+        if let Some(id) = primary_id.as_ref().filter(|_| !has_record.contains(&true)) {
             id.clone_into(&mut reserved.composite);
         }
         for member in lost.iter().map(|index| &members[*index]) {
             let depth = reserved.depth();
             reserved.include(&find(member.store).await?.0);
-            if home_id.is_some() && reserved.depth() > depth {
+            if primary_id.is_some() && reserved.depth() > depth {
                 let message = "the new store combines more stores than the lost one, so nothing was restored; \
                                restore into a single store";
                 return Err(Error::invalid_input(message).with_store(member.store));
@@ -119,7 +119,7 @@ impl RestorePlan {
             settings: settings.to_owned(),
             anchor,
             reserved,
-            homes: Vec::new(),
+            primaries: Vec::new(),
             is_outdated: false,
             allows_incomplete: false,
             accepts_changes: false,
@@ -129,17 +129,17 @@ impl RestorePlan {
         for index in lost {
             let sources = sources(*index, &plan.reserved);
             plan.old_homes.extend(check_sources(&sources, &has_record).await?);
-            let home = NewHome::check(&members[*index], sources, &plan.reserved.composite).await?;
-            let survey = home.sources.survey().await?;
+            let primary = NewPrimary::check(&members[*index], sources, &plan.reserved.composite).await?;
+            let survey = primary.sources.survey().await?;
             (plan.values, plan.bytes) = (plan.values + survey.values, plan.bytes + survey.bytes);
             plan.last_pass = plan.last_pass.into_iter().chain(survey.last_pass).min();
             plan.gaps.extend(survey.gaps);
-            plan.is_filled &= home.is_filled();
-            plan.is_outdated |= home.is_outdated().await?;
-            if home.is_filled() && !plan.is_outdated && plan.first_change.is_none() {
-                plan.first_change = Box::pin(home.sources.first_change()).await?;
+            plan.is_filled &= primary.is_filled();
+            plan.is_outdated |= primary.is_outdated().await?;
+            if primary.is_filled() && !plan.is_outdated && plan.first_change.is_none() {
+                plan.first_change = Box::pin(primary.sources.first_change()).await?;
             }
-            plan.homes.push(home);
+            plan.primaries.push(primary);
         }
         Ok(plan)
     }
@@ -176,7 +176,7 @@ impl RestorePlan {
     /// - [`Unsupported`](leasehold_core::ErrorKind::Unsupported) if a replica cannot be taken over.
     pub fn check(&self) -> Result<()> {
         if !self.is_read_only {
-            self.members[self.homes.len()..].iter().try_for_each(|(_, store)| require_writable(store))?;
+            self.members[self.primaries.len()..].iter().try_for_each(|(_, store)| require_writable(store))?;
         }
         if let Some(key) = self.first_change.as_ref().filter(|_| !self.is_read_only && !self.accepts_changes)
         {
@@ -184,7 +184,7 @@ impl RestorePlan {
                 "keys such as {key:?} were written or deleted since the store was restored, so it has not taken the \
                  replicas over; use a new, empty store, or add --accept-changes if the replicas must receive these changes"
             );
-            return Err(Error::invalid_input(message).with_store(self.homes[0].store()));
+            return Err(Error::invalid_input(message).with_store(self.primaries[0].store()));
         }
         let problem = match self.is_read_only {
             true if self.is_filled => "the store was restored already",
@@ -192,7 +192,7 @@ impl RestorePlan {
             _ => return self.gaps.first().map_or(Ok(()), |gap| self.check_is_allowed(gap)),
         };
         let message = format!("{problem}, so nothing was restored; use a new, empty store");
-        Err(Error::invalid_input(message).with_store(self.homes[0].store()))
+        Err(Error::invalid_input(message).with_store(self.primaries[0].store()))
     }
 
     /// Returns the progress of [`run`](Self::run), or its result.
@@ -232,11 +232,11 @@ impl RestorePlan {
     pub async fn run_with(&self, prepare: impl Future<Output = ()>) -> Result<RestoreStats> {
         self.check()?;
         let members = as_members(&self.members);
-        for (home, member) in self.homes.iter().zip(&members) {
+        for (primary, member) in self.primaries.iter().zip(&members) {
             // Restoring its values again would undo the deletes of programs that have used it.
-            if !home.is_filled() {
+            if !primary.is_filled() {
                 begin_alone(member, &members, &self.settings, COMMAND).await?;
-                home.fill(self.allows_incomplete, &self.stats).await?;
+                primary.fill(self.allows_incomplete, &self.stats).await?;
             }
         }
         let stats = self.progress();
@@ -256,8 +256,8 @@ impl RestorePlan {
             let is_replica =
                 |record: &Record| matches!(record.role, Role::Replica(_)) && record.changing.is_none();
             let replica = active_record(&self.anchor).await?.filter(is_replica);
-            for home in &self.homes {
-                home.finish_alone(replica.as_ref()).await?;
+            for primary in &self.primaries {
+                primary.finish_alone(replica.as_ref()).await?;
             }
         } else {
             Box::pin(self.take_over(&members)).await?;
@@ -267,29 +267,29 @@ impl RestorePlan {
 
     /// Makes the replicas follow the filled stores.
     async fn take_over(&self, members: &[Member<'_>]) -> Result<()> {
-        for home in &self.homes {
-            if home.is_outdated().await? {
+        for primary in &self.primaries {
+            if primary.is_outdated().await? {
                 return Err(Error::invalid_input(
                     "the replicas have changed during the restore, so their primary is alive, and keeps them; for a \
                      trial, run the command again with --read-only",
                 ));
             }
         }
-        for home in &self.homes {
-            release(home.store()).await?;
-            if home.is_filled() {
-                Identity::adopt(home.store()).await?;
+        for primary in &self.primaries {
+            release(primary.store()).await?;
+            if primary.is_filled() {
+                Identity::adopt(primary.store()).await?;
             }
         }
         let origin = Some(&*self.reserved.composite);
         let change = MemberChange::begin_as(origin, &self.anchor, members, &self.settings, COMMAND).await?;
         change.keep_depth(self.reserved.depth()).await?;
-        for replica in self.homes.iter().flat_map(|home| &home.sources.0) {
-            replica.link.replace_home().await?;
+        for replica in self.primaries.iter().flat_map(|primary| &primary.sources.0) {
+            replica.link.replace_primary().await?;
         }
         change.commit(members, &self.settings, &[]).await?;
-        for home in &self.homes {
-            home.finish().await?;
+        for primary in &self.primaries {
+            primary.finish().await?;
         }
         Ok(())
     }
@@ -344,7 +344,7 @@ async fn find_depth(
         reserved.deepen(depth);
         for replica in sources(&reserved).0 {
             if let Some(record) = replica.link.pass_record().await? {
-                return Ok((reserved, Some(record.home)));
+                return Ok((reserved, Some(record.primary)));
             }
         }
     }
@@ -354,19 +354,19 @@ async fn find_depth(
 /// Checks that all sources are replicas of the same primary. Returns the names that they
 /// have recorded for it, which differ if one has missed a rename.
 async fn check_sources(sources: &Sources, has_record: &[bool]) -> Result<BTreeSet<String>> {
-    let (mut first_home, mut addresses) = (None, BTreeSet::new());
+    let (mut first_primary, mut addresses) = (None, BTreeSet::new());
     for (replica, has_record) in sources.0.iter().zip(has_record) {
         let message = match replica.link.pass_record().await? {
             None if *has_record => continue,
             None => "the store is not a replica of a mirror, so nothing was restored; check the URL",
             // An interrupted restore has made it follow the new primary.
             Some(record)
-                if Some(&record.home) == replica.link.home_id().await?.as_ref()
-                    && record.address.as_ref().is_none_or(|it| *it == replica.link.home.to_string()) =>
+                if Some(&record.primary) == replica.link.primary_id().await?.as_ref()
+                    && record.address.as_ref().is_none_or(|it| *it == replica.link.primary.to_string()) =>
             {
                 continue;
             }
-            Some(record) if *first_home.get_or_insert(record.home.clone()) == record.home => {
+            Some(record) if *first_primary.get_or_insert(record.primary.clone()) == record.primary => {
                 addresses.extend(record.address);
                 continue;
             }

@@ -81,7 +81,7 @@ impl Candidate<'_> {
     /// Returns `true` if `other` is another state of the key, and can be the newer one.
     fn is_in_doubt_beside(&self, other: &Self) -> bool {
         let differs = match (&self.stored, &other.stored) {
-            (Stored::Copy(home), Stored::Copy(other)) => home.version != other.version,
+            (Stored::Copy(primary), Stored::Copy(other)) => primary.version != other.version,
             (Stored::Copy(_), Stored::Tombstone(_)) | (Stored::Tombstone(_), Stored::Copy(_)) => true,
             _ => false,
         };
@@ -96,8 +96,8 @@ impl Candidate<'_> {
     }
 
     fn is_same_write(&self, other: &Self) -> bool {
-        matches!((&self.stored, &other.stored), (Stored::Copy(home), Stored::Copy(other))
-            if home.version == other.version && home.attributes == other.attributes)
+        matches!((&self.stored, &other.stored), (Stored::Copy(primary), Stored::Copy(other))
+            if primary.version == other.version && primary.attributes == other.attributes)
     }
 
     fn is_tombstone(&self) -> bool {
@@ -186,7 +186,7 @@ impl Sources {
     }
 
     /// Writes the newest value of each key to the primary, unless the primary has the key.
-    pub(super) async fn copy_to_home(
+    pub(super) async fn copy_to_primary(
         &self,
         accepts_ambiguous: bool,
         stats: &Mutex<RestoreStats>,
@@ -205,7 +205,7 @@ impl Sources {
                     Ok(()) => {
                         let is_unreadable = match source.scope.above.as_ref().filter(|_| is_data(&key)) {
                             Some(above) => {
-                                Box::pin(above.read_error(&source.link.home, &key)).await?.is_some()
+                                Box::pin(above.read_error(&source.link.primary, &key)).await?.is_some()
                             }
                             None => false,
                         };
@@ -244,10 +244,10 @@ impl Sources {
                 Ok(())
             }
         };
-        copy_all(first.home.list(ListOptions::default()), compare).await?;
+        copy_all(first.primary.list(ListOptions::default()), compare).await?;
         for replica in &self.0 {
             let deleted = replica.stored_entries().try_filter_map(|entry| async move {
-                Ok(first.home.head(&entry.key).await?.is_none().then_some(entry))
+                Ok(first.primary.head(&entry.key).await?.is_none().then_some(entry))
             });
             copy_all(deleted, compare).await?;
         }
@@ -264,7 +264,7 @@ impl Sources {
                 read => read?.map(|(_, digest)| digest),
             },
         };
-        Ok(read_digest(&*self.0[0].home, key).await?.map(|(_, digest)| digest) != restored)
+        Ok(read_digest(&*self.0[0].primary, key).await?.map(|(_, digest)| digest) != restored)
     }
 
     /// Returns a replica with the [newest](Self::newest) value, and prefers an intact one.
@@ -275,7 +275,9 @@ impl Sources {
         let newest = self.newest(index, key).await?.filter(|newest| !newest.candidate.is_tombstone());
         let Some(Newest { candidate, equals, .. }) = newest else { return Ok(None) };
         let contents = match &candidate.stored {
-            Stored::Copy(home) if equals.len() > 1 => intact_contents(&equals, key, &home.version).await?,
+            Stored::Copy(primary) if equals.len() > 1 => {
+                intact_contents(&equals, key, &primary.version).await?
+            }
             _ => Vec::new(),
         };
         let is_ambiguous = matches!(&contents[..], [first, second, ..] if first.votes == second.votes);
@@ -336,7 +338,7 @@ async fn candidate<'a>(replica: &'a Replica, key: &Key) -> Result<Option<Candida
     let (size, modified) = (metadata.size, absent_at(&metadata, &replica.attributes).or(metadata.modified));
     let read_time = read_time(&metadata, &replica.attributes);
     let (stored, time) = match replica.read_stored(metadata).unwrap_or(Stored::Foreign) {
-        Stored::Copy(home) => (Stored::Copy(home.clone()), home.modified),
+        Stored::Copy(primary) => (Stored::Copy(primary.clone()), primary.modified),
         // A tool that copied the store without attributes has also changed the times.
         Stored::Foreign if replica.is_bare_tombstone(key, size).await? => (Stored::Tombstone(None), None),
         stored => (stored, modified),
@@ -350,7 +352,7 @@ async fn restore_value(replica: &Replica, key: &Key) -> Result<()> {
     };
     replica.attributes.remove_from(&mut object.metadata.attributes);
     // An earlier call may have restored it.
-    put_copy(&*replica.home, key, object, Precondition::Absent).await.map(drop)
+    put_copy(&*replica.primary, key, object, Precondition::Absent).await.map(drop)
 }
 
 /// Returns `true` if the value in the replica is damaged. The error of a write does not say which

@@ -28,7 +28,7 @@ struct Opening {
 impl SharedGate {
     /// Returns the deletion guard of `link`. After an error, the next call tries again.
     pub(super) async fn get(&self, link: &Link) -> Result<Arc<Gate>> {
-        let now = link.home.environment().clock.monotonic();
+        let now = link.primary.environment().clock.monotonic();
         let gate = {
             let mut opening = self.0.lock();
             let failure = opening.as_ref().and_then(|opening| opening.gate.peek()?.as_ref().err());

@@ -132,26 +132,26 @@ mod tests {
     }
 
     #[test]
-    fn copy_has_the_metadata_of_home() {
+    fn copy_has_the_metadata_of_primary() {
         let time = SystemTime::UNIX_EPOCH + Duration::from_nanos(1_700_000_000_123_456_789);
         let typed = Attributes::new().with("content-type", "text/plain").unwrap();
         for attributes in [Attributes::new(), typed] {
             for modified in [None, Some(time)] {
-                let mut home = Metadata::new(Version::new("a b-7"), 9).attributes(attributes.clone());
-                home.modified = modified;
-                let stored = copy_attributes(home.clone(), &reserved()).unwrap();
+                let mut primary = Metadata::new(Version::new("a b-7"), 9).attributes(attributes.clone());
+                primary.modified = modified;
+                let stored = copy_attributes(primary.clone(), &reserved()).unwrap();
                 let stored = Metadata::new(Version::new("1"), 9).attributes(stored);
-                assert_eq!(Stored::read(stored, &reserved()).unwrap(), Stored::Copy(home));
+                assert_eq!(Stored::read(stored, &reserved()).unwrap(), Stored::Copy(primary));
             }
         }
     }
 
     #[test]
     fn attribute_matches_the_sample() {
-        let home = Metadata::new(Version::new("17"), 5);
-        let home = home.modified_at(SystemTime::UNIX_EPOCH + Duration::from_secs(2));
+        let primary = Metadata::new(Version::new("17"), 5);
+        let primary = primary.modified_at(SystemTime::UNIX_EPOCH + Duration::from_secs(2));
         assert_eq!(
-            copy_attributes(home, &reserved()).unwrap().get("leasehold-copy-of"),
+            copy_attributes(primary, &reserved()).unwrap().get("leasehold-copy-of"),
             Some("2000000000 17")
         );
     }

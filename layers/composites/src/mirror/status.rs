@@ -54,7 +54,7 @@ impl Replica {
             Err(error) => (Default::default(), Some(error)),
         };
         CopyStatus {
-            home: self.home.to_string(),
+            home: self.primary.to_string(),
             copy: self.store.to_string(),
             due_keys: backlog.keys,
             oldest_due: backlog.oldest,

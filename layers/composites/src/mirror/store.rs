@@ -90,7 +90,7 @@ impl MirrorStore {
     /// Those of [`run`](MirrorStore::run).
     pub async fn run_with(&self, options: MirrorOptions) -> Result<MirrorStats> {
         let counters = self.counters.start();
-        if options.accepts_older_home {
+        if options.accepts_older_primary {
             // Concurrent syncs would undo each other's adoption. They report its errors.
             for replica in self.replicas.iter() {
                 _ = Box::pin(replica.link.adopt_backup(options.gate.dry_run)).await;
@@ -199,7 +199,7 @@ impl MirrorStore {
                 checked => checked?,
             }
             link.adopt_clones(false).await?;
-            link.replace_home().await?;
+            link.replace_primary().await?;
         }
         Ok(())
     }

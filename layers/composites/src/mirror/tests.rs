@@ -32,19 +32,19 @@ fn memory() -> Store {
     Store::new(Memory::new())
 }
 
-async fn open(home: &Store, copy: &Store) -> MirrorStore {
-    Mirror::new(home.clone()).copy(copy.clone()).open().await.unwrap()
+async fn open(primary: &Store, copy: &Store) -> MirrorStore {
+    Mirror::new(primary.clone()).copy(copy.clone()).open().await.unwrap()
 }
 
 /// Opens a mirror and its gate, so that the next calls of its stores are those of a key.
-async fn open_with_gate(home: &Store, copy: &Store) -> MirrorStore {
-    let mirror = open(home, copy).await;
+async fn open_with_gate(primary: &Store, copy: &Store) -> MirrorStore {
+    let mirror = open(primary, copy).await;
     mirror.replicas[0].gate.get(&mirror.replicas[0].link).await.unwrap();
     mirror
 }
 
-fn mirror(home: &Store, copies: &[&Store]) -> Mirror {
-    copies.iter().map(|copy| (*copy).clone()).fold(Mirror::new(home.clone()), Mirror::copy)
+fn mirror(primary: &Store, copies: &[&Store]) -> Mirror {
+    copies.iter().map(|copy| (*copy).clone()).fold(Mirror::new(primary.clone()), Mirror::copy)
 }
 
 /// Returns the contents of the kept values, sorted.
@@ -67,9 +67,9 @@ async fn copied(mirror: &MirrorStore) {
 
 #[tokio::test]
 async fn copy_can_be_a_tiered_store() {
-    let (home, hot, cold) = (memory(), memory(), memory());
+    let (primary, hot, cold) = (memory(), memory(), memory());
     let tiered = Tiered::new(hot, cold).min_idle(Duration::ZERO).min_bytes(0).open().await.unwrap();
-    let mirror = open(&home, tiered.store()).await;
+    let mirror = open(&primary, tiered.store()).await;
     for (key, value) in [("a", "1"), ("b", "2"), ("a", "3")] {
         mirror.store().put(key, value).await.unwrap();
         mirror.run().await.unwrap();
@@ -98,8 +98,8 @@ async fn flush_waits_for_a_copy_in_flight_to_a_nested_mirror() {
 
 #[tokio::test]
 async fn writes_are_copied_in_the_background() {
-    let (home, copy) = (memory(), memory());
-    let mirror = open(&home, &copy).await;
+    let (primary, copy) = (memory(), memory());
+    let mirror = open(&primary, &copy).await;
     let store = mirror.store();
     let attributes = Attributes::new().with("content-type", "text/plain").unwrap();
     store.put("a", "1").attributes(attributes).await.unwrap();
@@ -129,9 +129,9 @@ async fn writes_are_copied_in_the_background() {
 
 #[tokio::test]
 async fn pass_copies_what_other_processes_left() {
-    let (home, copy) = (memory(), memory());
-    home.put("existing", "1").await.unwrap();
-    let mirror = open(&home, &copy).await;
+    let (primary, copy) = (memory(), memory());
+    primary.put("existing", "1").await.unwrap();
+    let mirror = open(&primary, &copy).await;
     assert_eq!(mirror.status().await[0].last_pass, None);
     let stats = mirror.run().await.unwrap();
     assert_eq!((stats.compared, stats.copied, stats.failed), (1, 1, 0));
@@ -139,11 +139,11 @@ async fn pass_copies_what_other_processes_left() {
     assert!(mirror.status().await[0].last_pass.is_some());
 
     // A process that ends immediately after its writes.
-    home.put("existing", "2").await.unwrap();
-    home.put("new", "3").await.unwrap();
+    primary.put("existing", "2").await.unwrap();
+    primary.put("new", "3").await.unwrap();
     assert_eq!(mirror.verify().await.unwrap().different, 2);
     assert_eq!(mirror.run().await.unwrap().copied, 2);
-    home.delete("new").await.unwrap();
+    primary.delete("new").await.unwrap();
     let stats = mirror.run().await.unwrap();
     assert_eq!((stats.copied, stats.deleted, stats.kept), (0, 1, 1));
     assert_eq!(mirror.verify_contents().await.unwrap().different, 0);
@@ -152,8 +152,8 @@ async fn pass_copies_what_other_processes_left() {
 
 #[tokio::test]
 async fn tombstone_is_deleted_by_the_second_complete_pass() {
-    let (home, copy) = (memory(), memory());
-    let mirror = open(&home, &copy).await;
+    let (primary, copy) = (memory(), memory());
+    let mirror = open(&primary, &copy).await;
     mirror.store().put("k", "1").await.unwrap();
     mirror.store().delete("k").await.unwrap();
     copied(&mirror).await;
@@ -166,8 +166,8 @@ async fn tombstone_is_deleted_by_the_second_complete_pass() {
 
 #[tokio::test(start_paused = true)]
 async fn flush_after_an_outage_copies_a_rewritten_key() {
-    let (home, copy, network) = (memory(), memory(), FaultInjection::new());
-    let mirror = open_with_gate(&home, &copy.clone().layer(network.clone())).await;
+    let (primary, copy, network) = (memory(), memory(), FaultInjection::new());
+    let mirror = open_with_gate(&primary, &copy.clone().layer(network.clone())).await;
     network.set_disconnected(true);
     mirror.store().put("k", "1").await.unwrap();
     tokio::time::sleep(Duration::from_secs(120)).await;
@@ -179,9 +179,9 @@ async fn flush_after_an_outage_copies_a_rewritten_key() {
 
 #[tokio::test]
 async fn copy_that_is_away_catches_up() {
-    let (home, copy) = (memory(), memory());
+    let (primary, copy) = (memory(), memory());
     let faults = FaultInjection::new();
-    let mirror = open(&home, &copy.clone().layer(faults.clone())).await;
+    let mirror = open(&primary, &copy.clone().layer(faults.clone())).await;
     faults.set_disconnected(true);
     mirror.store().put("k", "1").await.unwrap();
     assert_eq!(text(mirror.store(), "k").await.unwrap(), "1");
@@ -195,10 +195,10 @@ async fn copy_that_is_away_catches_up() {
 }
 
 #[tokio::test]
-async fn lost_home_refuses_writes_and_changes_no_copy() {
-    let (home, copy) = (memory(), memory());
+async fn lost_primary_refuses_writes_and_changes_no_copy() {
+    let (primary, copy) = (memory(), memory());
     let faults = FaultInjection::new();
-    let mirror = open(&home.clone().layer(faults.clone()), &copy).await;
+    let mirror = open(&primary.clone().layer(faults.clone()), &copy).await;
     faults.set_disconnected(true);
     let error = mirror.store().put("k", "1").await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable);
@@ -208,16 +208,19 @@ async fn lost_home_refuses_writes_and_changes_no_copy() {
 
 #[tokio::test]
 async fn waiting_write_reports_a_copy_that_failed() {
-    let (home, copy) = (memory(), memory());
+    let (primary, copy) = (memory(), memory());
     let faults = FaultInjection::new();
-    let mirror = Mirror::new(home.clone()).copy(copy.clone().layer(faults.clone())).wait_for_copies();
+    let mirror = Mirror::new(primary.clone()).copy(copy.clone().layer(faults.clone())).wait_for_copies();
     let mirror = mirror.open().await.unwrap();
     mirror.store().put("k", "1").await.unwrap();
     assert_eq!(text(&copy, "k").await.unwrap(), "1");
     faults.next(OperationKind::Put, Fault::LoseRequest);
     let error = mirror.store().put("k", "2").await.unwrap_err();
     assert!(error.is_indeterminate() && error.message().contains("stored in the primary"), "{error}");
-    assert_eq!((text(&home, "k").await.unwrap(), text(&copy, "k").await.unwrap()), ("2".into(), "1".into()));
+    assert_eq!(
+        (text(&primary, "k").await.unwrap(), text(&copy, "k").await.unwrap()),
+        ("2".into(), "1".into())
+    );
     mirror.store().flush().await.unwrap();
     assert_eq!(text(&copy, "k").await.unwrap(), "2");
 }
@@ -226,18 +229,18 @@ async fn waiting_write_reports_a_copy_that_failed() {
 ///
 /// The slower process is paused before its next call of `kind` to the copy.
 async fn copy_during_another_copy(kind: OperationKind, is_deleted: bool) -> MirrorStore {
-    let (home, copy) = (memory(), memory());
+    let (primary, copy) = (memory(), memory());
     let faults = FaultInjection::new();
-    let slow = open_with_gate(&home, &copy.clone().layer(faults.clone())).await;
-    home.put("k", "old").await.unwrap();
+    let slow = open_with_gate(&primary, &copy.clone().layer(faults.clone())).await;
+    primary.put("k", "old").await.unwrap();
     let gate = faults.hold(kind);
     let others = async {
         gate.arrived().await;
         match is_deleted {
-            true => home.delete("k").await.unwrap(),
-            false => drop(home.put("k", "new").await.unwrap()),
+            true => primary.delete("k").await.unwrap(),
+            false => drop(primary.put("k", "new").await.unwrap()),
         }
-        copy_key(&open(&home, &copy).await).await;
+        copy_key(&open(&primary, &copy).await).await;
         gate.open();
     };
     tokio::join!(copy_key(&slow), others);
@@ -260,12 +263,12 @@ async fn copy_never_returns_to_an_older_value() {
 
 #[tokio::test]
 async fn conflict_with_an_older_copy_is_repeated() {
-    let (home, copy) = (memory(), memory());
+    let (primary, copy) = (memory(), memory());
     let [first, second] = [(); 2].map(|()| FaultInjection::new());
-    home.put("k", "old").await.unwrap();
+    primary.put("k", "old").await.unwrap();
     let mirrors = [
-        open_with_gate(&home, &copy.clone().layer(first.clone())).await,
-        open_with_gate(&home, &copy.clone().layer(second.clone())).await,
+        open_with_gate(&primary, &copy.clone().layer(first.clone())).await,
+        open_with_gate(&primary, &copy.clone().layer(second.clone())).await,
     ];
     let gates = [first.hold(OperationKind::Put), second.hold(OperationKind::Put)];
     let older = async {
@@ -275,7 +278,7 @@ async fn conflict_with_an_older_copy_is_repeated() {
     };
     let newer = async {
         gates[0].arrived().await;
-        home.put("k", "new").await.unwrap();
+        primary.put("k", "new").await.unwrap();
         tokio::join!(copy_key(&mirrors[1]), async {
             gates[1].arrived().await;
             gates[0].open();
@@ -287,8 +290,8 @@ async fn conflict_with_an_older_copy_is_repeated() {
 
 #[tokio::test]
 async fn values_of_other_programs_are_kept() {
-    let (home, copy) = (memory(), memory());
-    let mirror = open(&home, &copy).await;
+    let (primary, copy) = (memory(), memory());
+    let mirror = open(&primary, &copy).await;
     copy.put("precious", "1").await.unwrap();
     mirror.store().put("precious", "2").await.unwrap();
     assert_eq!(mirror.run().await.unwrap().failed, 1);
@@ -300,12 +303,12 @@ async fn values_of_other_programs_are_kept() {
 /// The home store was the new store of a migration, whose copies have an attribute.
 #[tokio::test]
 async fn values_of_an_earlier_migration_can_be_mirrored() {
-    let (old, home, copy) = (memory(), memory(), memory());
+    let (old, primary, copy) = (memory(), memory(), memory());
     old.put("k", "1").await.unwrap();
-    let migration = Migration::new(old, home.clone()).min_wait(Duration::ZERO).open().await.unwrap();
+    let migration = Migration::new(old, primary.clone()).min_wait(Duration::ZERO).open().await.unwrap();
     migration.copy().await.unwrap();
     migration.finish().await.unwrap();
-    let mirror = open(&home, &copy).await;
+    let mirror = open(&primary, &copy).await;
     mirror.run().await.unwrap();
     assert_eq!(mirror.verify_contents().await.unwrap().different, 0);
     assert!(mirror.store().compare_and_swap("k", "1", "2").await.unwrap());
@@ -315,8 +318,8 @@ async fn values_of_an_earlier_migration_can_be_mirrored() {
 
 #[tokio::test]
 async fn reserved_attributes_and_unsuitable_stores_are_refused() {
-    let (home, copy) = (memory(), memory());
-    let mirror = open(&home, &copy).await;
+    let (primary, copy) = (memory(), memory());
+    let mirror = open(&primary, &copy).await;
     let attributes = || Attributes::new().with("leasehold-copy-of", "- 1").unwrap();
     let refused = mirror.store().put("k", "v").attributes(attributes()).await.unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::InvalidInput);
@@ -330,7 +333,7 @@ async fn reserved_attributes_and_unsuitable_stores_are_refused() {
         ]
     };
     let results = mirror.store().batch(batch(), BatchOptions::atomic()).await;
-    assert!(results.iter().all(Result::is_err) && keys(&home).await.is_empty());
+    assert!(results.iter().all(Result::is_err) && keys(&primary).await.is_empty());
     let results = mirror.store().batch(batch(), BatchOptions::default()).await;
     assert_eq!(results.iter().map(Result::is_ok).collect::<Vec<_>>(), [false, false, true]);
 
@@ -338,7 +341,7 @@ async fn reserved_attributes_and_unsuitable_stores_are_refused() {
     let error = Mirror::new(weak).copy(memory()).open().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unsupported(Capability::Linearizable));
     // The two stores have changed places.
-    let error = Mirror::new(copy).copy(home).open().await.unwrap_err();
+    let error = Mirror::new(copy).copy(primary).open().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidInput);
 }
 
@@ -346,16 +349,16 @@ async fn reserved_attributes_and_unsuitable_stores_are_refused() {
 #[tokio::test]
 async fn late_copy_does_not_replace_a_newer_value_with_the_same_version() {
     for between in [Some("off"), None] {
-        let (home, gates) = (memory(), FaultInjection::new());
+        let (primary, gates) = (memory(), FaultInjection::new());
         let copy = Store::new(ContentVersions::new(Memory::new()));
-        home.put("k", "on").await.unwrap();
-        let mirror = open(&home, &copy).await;
+        primary.put("k", "on").await.unwrap();
+        let mirror = open(&primary, &copy).await;
         mirror.run().await.unwrap();
-        let slow = open_with_gate(&home, &copy.clone().layer(gates.clone())).await;
+        let slow = open_with_gate(&primary, &copy.clone().layer(gates.clone())).await;
 
         match between {
-            Some(value) => drop(home.put("k", value).await.unwrap()),
-            None => home.delete("k").await.unwrap(),
+            Some(value) => drop(primary.put("k", value).await.unwrap()),
+            None => primary.delete("k").await.unwrap(),
         }
         let late = gates.hold(OperationKind::Put);
         let pass = tokio::spawn(async move { copy_key(&slow).await });
@@ -363,7 +366,7 @@ async fn late_copy_does_not_replace_a_newer_value_with_the_same_version() {
             tokio::task::yield_now().await;
         }
         mirror.run().await.unwrap();
-        home.put("k", "on").await.unwrap();
+        primary.put("k", "on").await.unwrap();
         mirror.run().await.unwrap();
         late.open();
         pass.await.unwrap();

@@ -103,8 +103,8 @@ impl Replica {
             let (files, others): (Vec<_>, Vec<_>) = unchanged.into_iter().partition(is_file);
             check.lock().compared += others.len() as u64;
             visit_pairs(MAX_CONCURRENT_KEYS, files, |pair| self.check_mark(pair.key, all, check)).await?;
-            let check_key = |Pair { key, home, stored }| async move {
-                let sizes = home.iter().chain(&stored).map(|listed| listed.size).sum();
+            let check_key = |Pair { key, primary, stored }| async move {
+                let sizes = primary.iter().chain(&stored).map(|listed| listed.size).sum();
                 let _memory = memory.reserve(if let CheckMode::Versions = mode { 0 } else { sizes }).await;
                 replica.check_key(key, mode, rules, all, check).await
             };
@@ -118,15 +118,19 @@ impl Replica {
     }
 
     /// Returns `true` if the last sync has found the same two entries, and their values were equal.
-    async fn is_unchanged(&self, Pair { key, home, stored }: &Pair, index: &mut Index<'_>) -> Result<bool> {
+    async fn is_unchanged(
+        &self,
+        Pair { key, primary, stored }: &Pair,
+        index: &mut Index<'_>,
+    ) -> Result<bool> {
         let Some(stored) = stored else { return Ok(false) };
         // A sync compares only the versions.
-        let has_other_size = home.as_ref().is_some_and(|home| home.size != stored.size)
-            && [&self.home, &self.store]
+        let has_other_size = primary.as_ref().is_some_and(|primary| primary.size != stored.size)
+            && [&self.primary, &self.store]
                 .iter()
                 .all(|it| it.capabilities().supports(Capability::ExactListSizes));
         Ok(!has_other_size
-            && index.contains(key, fingerprint(&self.link, key, home.as_ref(), stored)).await?)
+            && index.contains(key, fingerprint(&self.link, key, primary.as_ref(), stored)).await?)
     }
 
     /// Compares an unchanged key only if the replica no longer shows that it is a copy.
@@ -154,8 +158,8 @@ impl Replica {
             Some(rules) if !is_same => unless_damaged(self.heal(&key, rules, all).await)?,
             _ => None,
         };
-        if repair == Some(Copied::HomeIsOlder) {
-            return Err(self.link.older_home(&key));
+        if repair == Some(Copied::PrimaryIsOlder) {
+            return Err(self.link.older_primary(&key));
         }
         let mut check = check.lock();
         check.compared += 1;
@@ -171,22 +175,22 @@ impl Replica {
 
     pub(super) async fn is_same(&self, key: &Key, compares_contents: bool) -> Result<bool> {
         let stored = self.store.head(key).await?.map(|stored| self.read_stored(stored)).transpose()?;
-        let copied = match (stored, self.head_at_home(key).await?) {
+        let copied = match (stored, self.head_in_primary(key).await?) {
             (None | Some(Stored::Tombstone(_)), None) => return Ok(true),
-            (Some(Stored::Copy(copied)), Some(home)) if is_same_value(&copied, &home) => copied,
+            (Some(Stored::Copy(copied)), Some(primary)) if is_same_value(&copied, &primary) => copied,
             _ => return Ok(false),
         };
         if !compares_contents {
             return Ok(true);
         }
-        let digests = try_join(read_digest(&*self.home, key), read_digest(&*self.store, key));
-        let (Some((mut home, home_digest)), Some((stored, digest))) = digests.await? else {
+        let digests = try_join(read_digest(&*self.primary, key), read_digest(&*self.store, key));
+        let (Some((mut primary, primary_digest)), Some((stored, digest))) = digests.await? else {
             return Ok(false);
         };
-        self.attributes.remove_from(&mut home.attributes);
+        self.attributes.remove_from(&mut primary.attributes);
         // Another version means that the key was written since.
-        let is_copy = matches!(self.read_stored(stored)?, Stored::Copy(now) if is_same_value(&now, &home));
-        Ok(is_copy && is_same_value(&copied, &home) && home_digest == digest)
+        let is_copy = matches!(self.read_stored(stored)?, Stored::Copy(now) if is_same_value(&now, &primary));
+        Ok(is_copy && is_same_value(&copied, &primary) && primary_digest == digest)
     }
 
     /// Repairs a value in the primary or its copy. Returns `None` if neither has an intact value.
@@ -200,7 +204,8 @@ impl Replica {
         let mut is_restored = unless_damaged(Box::pin(self.restore_lost_content(key, rules, all)).await)?
             || unless_damaged(Box::pin(self.restore_write_once(key, rules)).await)?;
         if !is_restored
-            && (self.is_damaged(&self.link.home, key).await? || Box::pin(self.is_outvoted(key, all)).await?)
+            && (self.is_damaged(&self.link.primary, key).await?
+                || Box::pin(self.is_outvoted(key, all)).await?)
         {
             is_restored = self.restore_damaged(key, rules).await?;
             if !is_restored {
@@ -234,17 +239,17 @@ impl Replica {
         if replicas.len() < 2 {
             return Ok(false);
         }
-        let Some((home, digest)) = read_digest(&*self.home, key).await? else { return Ok(false) };
+        let Some((primary, digest)) = read_digest(&*self.primary, key).await? else { return Ok(false) };
         // A replica that has failed must not stop the repair of this one. Its own check reports it.
-        let contents = intact_contents(&replicas, key, &home.version).await.unwrap_or_default();
+        let contents = intact_contents(&replicas, key, &primary.version).await.unwrap_or_default();
         Ok(matches!(&contents[..], [only] if only.votes > 1 && only.digest != digest))
     }
 
     /// Returns lost data of a log or a snapshot to the primary. Returns `false` for other keys.
     async fn restore_lost_content(&self, key: &Key, rules: CopyRules<'_>, all: &[Arc<Self>]) -> Result<bool> {
         let Some(mut newest) = self.head_in_replica(key).await? else { return Ok(false) };
-        let (home, mut source) = (self.home.head(key).await?, self);
-        if !self.has_lost_content(key, &newest, home.as_ref(), rules).await? {
+        let (primary, mut source) = (self.primary.head(key).await?, self);
+        if !self.has_lost_content(key, &newest, primary.as_ref(), rules).await? {
             return Ok(false);
         }
         // An old root would make the later messages in another replica look unused.
@@ -259,7 +264,7 @@ impl Replica {
                 "the replica can have outdated settings of {log:?}; check its retention before it is used"
             );
         }
-        source.restore_home(key, &newest.version, home, rules).await
+        source.restore_primary(key, &newest.version, primary, rules).await
     }
 
     /// Returns the metadata that the replicated value had in the primary, if there is such a value.
@@ -270,12 +275,12 @@ impl Replica {
 
     /// Replaces a damaged value in the primary by its copy, if the replica has the same version.
     async fn restore_damaged(&self, key: &Key, rules: CopyRules<'_>) -> Result<bool> {
-        let Some(damaged) = self.home.head(key).await? else { return Ok(true) };
-        self.restore_home(key, &damaged.version.clone(), Some(damaged), rules).await
+        let Some(damaged) = self.primary.head(key).await? else { return Ok(true) };
+        self.restore_primary(key, &damaged.version.clone(), Some(damaged), rules).await
     }
 
     /// Replaces the `current` value in the primary, if the replica has an intact copy of `version`.
-    pub(super) async fn restore_home(
+    pub(super) async fn restore_primary(
         &self,
         key: &Key,
         version: &Version,
@@ -298,7 +303,7 @@ impl Replica {
         let condition =
             current.map_or(Precondition::Absent, |current| Precondition::Matches(current.version));
         let options = PutOptions::from(condition).attributes(copied.attributes);
-        match self.home.put(key, object.body, options).await {
+        match self.primary.put(key, object.body, options).await {
             Ok(_) => Ok(true),
             // The key was written in the meantime, so it is not damaged any more.
             Err(error) if error.is_conflict() => Ok(true),

@@ -35,21 +35,21 @@ impl Replica {
             return Ok(false);
         }
         let Some(copied) = self.head_in_replica(key).await? else { return Ok(false) };
-        let home = self.home.head(key).await?;
+        let primary = self.primary.head(key).await?;
         // A cold value can consist of zeros, so only a new version shows which store has changed.
         let follows_checksums = rules.is_repair && log_of_block(key).is_some();
-        let is_lost = match &home {
+        let is_lost = match &primary {
             None => true,
-            Some(home) if home.version == copied.version && !follows_checksums => false,
-            Some(home) => {
-                self.lacks_bytes(key, &copied, home).await?
-                    && !has_same_content(&*self.home, &*self.store, key).await?
+            Some(primary) if primary.version == copied.version && !follows_checksums => false,
+            Some(primary) => {
+                self.lacks_bytes(key, &copied, primary).await?
+                    && !has_same_content(&*self.primary, &*self.store, key).await?
             }
         };
         Ok(is_lost
             && self.receives_deletions_of(key).await?
             && self.keeps_its_keys().await?
-            && self.restore_home(key, &copied.version, home, rules).await?)
+            && self.restore_primary(key, &copied.version, primary, rules).await?)
     }
 
     /// Returns `true` if the owner of `key` has its deletion guard above the mirror.
@@ -71,7 +71,7 @@ impl Replica {
     /// Refuses a primary that the replica knows to be outdated. Accepts a replica that fails.
     ///
     /// The next step for such a primary is a restore, which would lack the values since then.
-    pub(super) async fn check_follows_home(&self) -> Result<()> {
+    pub(super) async fn check_follows_primary(&self) -> Result<()> {
         let check = async {
             match self.gate.get(&self.link).await {
                 // The deletion guard refuses a clone before it compares the ages.

@@ -318,10 +318,11 @@ impl PartitionedStore {
             let mut entries = self.entries(index);
             while let Some(entry) = entries.try_next().await? {
                 let (placement, partition) = (table.placement(&entry.key), table.partition(&entry.key));
-                let is_home = placement.store == index && !is_pinned(&entry.key);
-                let starts = is_home && moves.iter().any(|(partitions, _)| partitions.contains(&partition));
+                let is_primary = placement.store == index && !is_pinned(&entry.key);
+                let starts =
+                    is_primary && moves.iter().any(|(partitions, _)| partitions.contains(&partition));
                 let is_copied = starts || placement.source() == Some(index);
-                let is_mark = is_home
+                let is_mark = is_primary
                     && placement.moved.is_some_and(ends)
                     && placement.overlay.has_conditional_delete()
                     && placement.overlay.tombstone_version(&entry).await?.is_some();

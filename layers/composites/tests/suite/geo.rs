@@ -34,14 +34,14 @@ async fn fixture(eu: Store, us: Store, guard: impl Send + Sync + 'static) -> Res
         }
     });
     let (passes, guard) = (Arc::new(passes), Arc::new(guard));
-    let (home, far) = (eu.clone(), us.clone());
+    let (primary, far) = (eu.clone(), us.clone());
     let fixture = Fixture::new(move || {
         let opened = open("eu", eu.clone(), us.clone());
         async move { Ok(opened.await?.store().clone()) }
     });
     Ok(fixture.on_cleanup(move || {
         let (passes, guard) = (passes.clone(), guard.clone());
-        let opened = open("eu", home.clone(), far.clone());
+        let opened = open("eu", primary.clone(), far.clone());
         async move {
             assert!(!passes.is_finished(), "the task that copies values has failed");
             check_copies(&opened.await?).await?;

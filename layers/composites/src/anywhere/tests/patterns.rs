@@ -23,7 +23,7 @@ async fn set_patterns(world: &mut World, patterns: &[&'static str]) -> (u64, u64
 }
 
 /// Returns regions without patterns.
-fn with_homes() -> World {
+fn with_primaries() -> World {
     let mut world = World::new();
     world.patterns.clear();
     world
@@ -31,7 +31,7 @@ fn with_homes() -> World {
 
 #[tokio::test(start_paused = true)]
 async fn pattern_added_and_removed_keeps_all_values() {
-    let mut world = with_homes();
+    let mut world = with_primaries();
     let attributes = Attributes::new().with("content-type", "text/plain").unwrap();
     let eu = world.start(EU).await;
     for key in ["carts/changed", "carts/deleted", "carts/kept", "order"] {
@@ -66,7 +66,7 @@ async fn pattern_added_and_removed_keeps_all_values() {
 
 #[tokio::test(start_paused = true)]
 async fn outdated_copy_does_not_become_a_value() {
-    let mut world = with_homes();
+    let mut world = with_primaries();
     world.start(EU).await.write_alone("carts/a", "tea").await;
     world.patterns = vec!["carts/**"];
     world.geo(EU).plan_patterns().await.unwrap().run().await.unwrap();
@@ -146,7 +146,7 @@ async fn change_to_the_same_patterns_stops_no_process() {
 /// The process has passed its check of the patterns, and its put arrives after the change.
 #[tokio::test(start_paused = true)]
 async fn late_put_after_an_addition_is_kept() {
-    let mut world = with_homes();
+    let mut world = with_primaries();
     world.merge().await;
     set_patterns(&mut world, &["carts/**"]).await;
     world.start(US).await.write_alone("carts/a", "tea").await;
@@ -170,26 +170,26 @@ async fn late_put_after_a_removal_is_kept() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn repeated_change_refuses_an_old_home() {
-    let mut world = with_homes();
+async fn repeated_change_refuses_an_old_primary() {
+    let mut world = with_primaries();
     world.merge().await;
-    let old_home = backup(&world.stores[EU]).await;
+    let old_primary = backup(&world.stores[EU]).await;
     world.start(EU).await.write_alone("carts/a", "tea").await;
     world.patterns = vec!["carts/**"];
     let change = world.geo(EU).plan_patterns().await.unwrap();
     timeout(Duration::from_secs(1), change.run()).await.unwrap_err();
 
     // Only the copies have the cart, and the pattern would hide them.
-    let home = mem::replace(&mut world.stores[EU], old_home);
+    let primary = mem::replace(&mut world.stores[EU], old_primary);
     world.geo(EU).plan_patterns().await.unwrap().run().await.unwrap_err();
-    world.stores[EU] = home;
+    world.stores[EU] = primary;
     set_patterns(&mut world, &["carts/**"]).await;
     assert_eq!(text(world.start(US).await.store(), "carts/a").await.unwrap(), "tea");
 }
 
 #[tokio::test(start_paused = true)]
 async fn kept_value_from_before_the_pattern_is_recovered() {
-    let mut world = with_homes();
+    let mut world = with_primaries();
     world.stores[EU].put("carts/a", "tea").await.unwrap();
     world.merge().await;
     world.stores[EU].delete("carts/a").await.unwrap();
@@ -224,9 +224,9 @@ async fn pattern_with_a_conflict_is_not_removed() {
 
 #[tokio::test(start_paused = true)]
 async fn change_with_other_mistakes_is_refused() {
-    let mut world = with_homes();
+    let mut world = with_primaries();
     world.start(EU).await.store().put("photos/a", vec![0; 2 << 20]).await.unwrap();
-    let old_home = backup(&world.stores[EU]).await;
+    let old_primary = backup(&world.stores[EU]).await;
     world.start(EU).await.write_alone("carts/a", "tea").await;
     world.merge().await;
 
@@ -238,7 +238,7 @@ async fn change_with_other_mistakes_is_refused() {
     world.stores[EU] = Store::new(Memory::new());
     world.geo(EU).plan_patterns().await.unwrap_err();
     // Only the copies have the cart, and the pattern would hide them.
-    world.stores[EU] = old_home;
+    world.stores[EU] = old_primary;
     world.geo(EU).plan_patterns().await.unwrap().run().await.unwrap_err();
     world.patterns.clear();
     assert_eq!(text(world.start(US).await.store(), "carts/a").await.unwrap(), "tea");

@@ -47,9 +47,9 @@ impl Replica {
         if !matches!(Order::of(key), Some(Order::Content { .. })) {
             return Ok(false);
         }
-        let ((home, _), (replica, key)) =
-            (self.with_layers(&self.link.home, key)?, self.with_layers(&self.link.replica, key)?);
-        unless_unreadable(has_same_content(&**home.adapter(), &**replica.adapter(), &key).await)
+        let ((primary, _), (replica, key)) =
+            (self.with_layers(&self.link.primary, key)?, self.with_layers(&self.link.replica, key)?);
+        unless_unreadable(has_same_content(&**primary.adapter(), &**replica.adapter(), &key).await)
     }
 
     async fn has_values(&self, store: &Store, key: &Key, values: HashSet<Extent>) -> Result<Option<bool>> {

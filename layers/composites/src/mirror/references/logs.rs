@@ -16,9 +16,9 @@ impl Replica {
             return Ok(false);
         };
         // A repair has accepted a gap, and has moved the slots after it.
-        let cut = self.link.home.list(format!("{folder}{CUT}")).stream();
+        let cut = self.link.primary.list(format!("{folder}{CUT}")).stream();
         Ok(!cut.try_any(|entry| ready(number_of(&entry.key) >= Some(number))).await?
-            && self.continues_home(folder, &root.floor, number).await?)
+            && self.continues_primary(folder, &root.floor, number).await?)
     }
 
     /// Segments can overlap, so this one is needed only if the others lack one of its messages.
@@ -26,8 +26,13 @@ impl Replica {
         let Some(SegmentId { offsets: own, .. }) = SegmentId::parse(name) else { return Ok(false) };
         let mut needed = own.start.max(root.first)..own.end.min(root.floor.offset);
         let prefix = format!("{folder}{SEGMENTS}");
-        let mut later =
-            self.link.home.list(&prefix).all().start_after(format!("{prefix}{:020}", needed.start)).stream();
+        let mut later = self
+            .link
+            .primary
+            .list(&prefix)
+            .all()
+            .start_after(format!("{prefix}{:020}", needed.start))
+            .stream();
         while !needed.is_empty()
             && let Some(entry) = later.try_next().await?
         {
@@ -44,12 +49,12 @@ impl Replica {
     /// Returns `false` if a writer has replaced a lost slot before the slot `number`.
     ///
     /// That slot is of another history then. Writers could continue it, where no reader arrives.
-    async fn continues_home(&self, folder: &str, floor: &Cursor, number: u64) -> Result<bool> {
-        let stored = self.link.home.list(format!("{folder}{SLOTS}")).await?;
+    async fn continues_primary(&self, folder: &str, floor: &Cursor, number: u64) -> Result<bool> {
+        let stored = self.link.primary.list(format!("{folder}{SLOTS}")).await?;
         let earlier = stored.iter().rev().filter_map(|entry| number_of(&entry.key));
         let (mut first_lost, mut last_id) = (floor.slot, floor.last);
         for slot in Vec::from_iter(earlier.filter(|slot| (floor.slot..number).contains(slot))) {
-            if let Some((id, _)) = self.read_ids(&self.link.home, folder, slot).await? {
+            if let Some((id, _)) = self.read_ids(&self.link.primary, folder, slot).await? {
                 (first_lost, last_id) = (slot + 1, id);
                 break;
             }

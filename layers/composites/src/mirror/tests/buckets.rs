@@ -49,11 +49,11 @@ async fn fill(store: &Store, keys: usize) {
 
 #[tokio::test(start_paused = true)]
 async fn first_write_of_a_process_takes_nine_round_trips() {
-    let (home, copy, calls) = (bucket(), bucket(), Metrics::new());
-    home.put("k", "0").await.unwrap();
-    open(&home, &copy).await.run().await.unwrap();
+    let (primary, copy, calls) = (bucket(), bucket(), Metrics::new());
+    primary.put("k", "0").await.unwrap();
+    open(&primary, &copy).await.run().await.unwrap();
     let process = async |values: &[&'static str]| {
-        let mirror = open(&slow(&home, LATENCY), &slow(&copy, LATENCY).layer(calls.clone())).await;
+        let mirror = open(&slow(&primary, LATENCY), &slow(&copy, LATENCY).layer(calls.clone())).await;
         for value in values {
             mirror.store().put("k", *value).await.unwrap();
         }
@@ -81,11 +81,11 @@ impl Hooks for SinglePuts {
 
 #[tokio::test(start_paused = true)]
 async fn verify_notices_lost_attributes_of_files() {
-    let (home, stored, calls) = (bucket(), bucket(), Metrics::new());
+    let (primary, stored, calls) = (bucket(), bucket(), Metrics::new());
     // Without times, the lists show no trace of the change below.
     let replica = Store::new(Hooked(WithoutTimes(stored.clone()))).with_environment(environment());
-    fill(&home, 100).await;
-    let mirror = open(&home.layer(calls.clone()), &replica).await;
+    fill(&primary, 100).await;
+    let mirror = open(&primary.layer(calls.clone()), &replica).await;
     mirror.run().await.unwrap();
     stored.put("k/1", "v").await.unwrap();
     let before = calls.snapshot();
@@ -124,18 +124,18 @@ impl Hooks for WithoutTimes {
 
 #[tokio::test(start_paused = true)]
 async fn verify_of_unchanged_keys_needs_only_lists() {
-    let (home, stored, calls) = (bucket(), bucket(), Metrics::new());
-    fill(&home, 2_000).await;
+    let (primary, stored, calls) = (bucket(), bucket(), Metrics::new());
+    fill(&primary, 2_000).await;
     let replica = Store::new(Hooked(SinglePuts(stored.clone()))).with_environment(environment());
-    let mirror = open(&home.clone().layer(calls.clone()), &replica.layer(calls.clone())).await;
+    let mirror = open(&primary.clone().layer(calls.clone()), &replica.layer(calls.clone())).await;
     mirror.run().await.unwrap();
     let before = calls.snapshot();
     let check = mirror.verify().await.unwrap();
     // Two lists, the report of the sync, and its index.
     assert_eq!((check.compared, check.different, calls.snapshot().since(&before).total()), (2_000, 0, 4));
 
-    home.put("k/1", "new").await.unwrap();
-    home.delete("k/2").await.unwrap();
+    primary.put("k/1", "new").await.unwrap();
+    primary.delete("k/2").await.unwrap();
     stored.put("k/3", "foreign").await.unwrap();
     stored.delete("k/4").await.unwrap();
     assert_eq!(mirror.verify().await.unwrap().different, 4);
@@ -200,22 +200,22 @@ async fn flush_waits_once_for_a_silent_replica() {
 async fn large_delete_reaches_a_slow_replica_without_trash() {
     // In tests, a process remembers only 1,000 keys.
     const KEYS: usize = 2_500;
-    let (home, copy) = (bucket(), bucket());
-    fill(&home, KEYS).await;
-    open(&home, &copy).await.run().await.unwrap();
-    let mirror = open(&home, &slow(&copy, 10 * LATENCY)).await;
+    let (primary, copy) = (bucket(), bucket());
+    fill(&primary, KEYS).await;
+    open(&primary, &copy).await.run().await.unwrap();
+    let mirror = open(&primary, &slow(&copy, 10 * LATENCY)).await;
     assert_eq!(mirror.store().delete_prefix("k/").await.unwrap(), KEYS as u64);
     assert!(time(mirror.store().flush()).await > 10 * SECOND && mirror.is_copying());
     drop(mirror);
-    let mirror = open(&home, &copy).await;
+    let mirror = open(&primary, &copy).await;
     assert_eq!((mirror.run().await.unwrap().deleted, kept_texts(&mirror).await.len()), (0, 0));
 }
 
 #[tokio::test(start_paused = true)]
 async fn large_delete_ends_while_puts_fill_the_backlog() {
-    let (home, copy) = (bucket(), bucket());
-    fill(&home, 100).await;
-    let mirror = open(&home, &slow(&copy, 10 * LATENCY)).await;
+    let (primary, copy) = (bucket(), bucket());
+    fill(&primary, 100).await;
+    let mirror = open(&primary, &slow(&copy, 10 * LATENCY)).await;
     let write = async {
         for number in 0..100_000 {
             mirror.store().put(format!("new/{number}"), "v").await.unwrap();
@@ -234,12 +234,12 @@ async fn large_delete_ends_while_puts_fill_the_backlog() {
 
 #[tokio::test(start_paused = true)]
 async fn large_delete_waits_once_for_a_silent_replica() {
-    let (home, copy) = (bucket(), bucket());
-    fill(&home, 4_000).await;
-    open(&home, &copy).await;
-    let mirror = open(&home, &slow(&copy, SILENT)).await;
+    let (primary, copy) = (bucket(), bucket());
+    fill(&primary, 4_000).await;
+    open(&primary, &copy).await;
+    let mirror = open(&primary, &slow(&copy, SILENT)).await;
     assert_eq!(time(mirror.store().delete_prefix("k/")).await, 5 * SECOND);
-    assert!(home.list("k/").await.unwrap().is_empty());
+    assert!(primary.list("k/").await.unwrap().is_empty());
 }
 
 /// A store that returns the value of the key `large` at one byte per second.
@@ -264,8 +264,8 @@ impl Hooks for SlowBody {
 
 #[tokio::test(start_paused = true)]
 async fn flush_waits_while_a_large_value_is_sent() {
-    let (home, copy) = (Store::new(Hooked(SlowBody(memory()))).with_environment(environment()), bucket());
-    let mirror = open(&home, &copy).await;
+    let (primary, copy) = (Store::new(Hooked(SlowBody(memory()))).with_environment(environment()), bucket());
+    let mirror = open(&primary, &copy).await;
     mirror.store().put("large", "x".repeat(20)).await.unwrap();
     assert_eq!(time(mirror.store().flush()).await, 20 * SECOND);
     assert_eq!(text(&copy, "large").await.unwrap().len(), 20);
@@ -278,11 +278,11 @@ async fn route(database: Store, bucket: Store) -> Store {
 
 #[tokio::test(start_paused = true)]
 async fn verify_of_a_route_without_files_reads_no_key() {
-    let (home, calls) = (bucket(), Metrics::new());
-    fill(&home.namespace("db").unwrap(), 150).await;
-    fill(&home, 150).await;
+    let (primary, calls) = (bucket(), Metrics::new());
+    fill(&primary.namespace("db").unwrap(), 150).await;
+    fill(&primary, 150).await;
     let replica = route(memory(), bucket()).await.with_environment(environment()).layer(calls.clone());
-    let mirror = open(&home, &replica).await;
+    let mirror = open(&primary, &replica).await;
     mirror.run().await.unwrap();
     let before = calls.snapshot();
     assert_eq!(mirror.verify().await.unwrap().compared, 300);

@@ -14,25 +14,25 @@ use crate::{Geo, MirrorOptions, store_content::backup};
 
 /// Returns a home and its complete copy with the keys `a` and `b`.
 async fn production() -> (Store, Store) {
-    let (home, copy) = (memory(), memory());
+    let (primary, copy) = (memory(), memory());
     for key in ["a", "b"] {
-        home.put(key, "first").await.unwrap();
+        primary.put(key, "first").await.unwrap();
     }
-    open(&home, &copy).await.run().await.unwrap();
-    (home, copy)
+    open(&primary, &copy).await.run().await.unwrap();
+    (primary, copy)
 }
 
 /// Returns a clone that cannot be recognised, like an image of a disk.
-async fn twin(home: &Store) -> Store {
-    let twin = backup(home).await;
+async fn twin(primary: &Store) -> Store {
+    let twin = backup(primary).await;
     Identity::adopt(&twin).await.unwrap();
     twin
 }
 
 #[tokio::test]
-async fn clone_of_home_replicates_and_the_original_repairs() {
-    let (home, copy) = production().await;
-    let staging = mirror(&backup(&home).await, &[&copy]).wait_for_copies().open().await.unwrap();
+async fn clone_of_primary_replicates_and_the_original_repairs() {
+    let (primary, copy) = production().await;
+    let staging = mirror(&backup(&primary).await, &[&copy]).wait_for_copies().open().await.unwrap();
     for value in ["scrubbed", "again"] {
         staging.store().put("a", value).await.unwrap();
     }
@@ -41,7 +41,7 @@ async fn clone_of_home_replicates_and_the_original_repairs() {
     assert_eq!(text(&copy, "a").await.unwrap(), "again");
     assert_eq!(kept_texts(&staging).await, ["first", "first"]);
 
-    assert!(open(&home, &copy).await.run().await.unwrap().is_complete());
+    assert!(open(&primary, &copy).await.run().await.unwrap().is_complete());
     for key in ["a", "b"] {
         assert_eq!(text(&copy, key).await.unwrap(), "first");
     }
@@ -49,18 +49,18 @@ async fn clone_of_home_replicates_and_the_original_repairs() {
 }
 
 #[tokio::test]
-async fn clone_of_an_unused_home_does_not_take_the_copy() {
-    let (home, copy) = (memory(), memory());
-    let original = open(&home, &copy).await;
-    open(&backup(&home).await, &copy).await.run().await.unwrap();
+async fn clone_of_an_unused_primary_does_not_take_the_copy() {
+    let (primary, copy) = (memory(), memory());
+    let original = open(&primary, &copy).await;
+    open(&backup(&primary).await, &copy).await.run().await.unwrap();
     original.run().await.unwrap();
 }
 
 #[tokio::test]
-async fn put_if_absent_at_an_older_home_keeps_the_copied_value() {
-    let (home, copy) = production().await;
-    let restored = twin(&home).await;
-    let lost = mirror(&home, &[&copy]).wait_for_copies().open().await.unwrap();
+async fn put_if_absent_in_an_older_primary_keeps_the_copied_value() {
+    let (primary, copy) = production().await;
+    let restored = twin(&primary).await;
+    let lost = mirror(&primary, &[&copy]).wait_for_copies().open().await.unwrap();
     lost.store().put("slot", "acknowledged").if_absent().await.unwrap();
     let current = mirror(&restored, &[&copy]).wait_for_copies().open().await.unwrap();
     current.store().put("slot", "later").if_absent().await.unwrap();
@@ -70,8 +70,8 @@ async fn put_if_absent_at_an_older_home_keeps_the_copied_value() {
 
 #[tokio::test]
 async fn writes_of_twins_keep_the_values_of_both() {
-    let (home, copy) = production().await;
-    let (two, one) = (open(&twin(&home).await, &copy).await, open(&home, &copy).await);
+    let (primary, copy) = production().await;
+    let (two, one) = (open(&twin(&primary).await, &copy).await, open(&primary, &copy).await);
     for key in ["a", "b"] {
         one.store().put(key, format!("{key} of one")).await.unwrap();
     }
@@ -88,10 +88,10 @@ async fn writes_of_twins_keep_the_values_of_both() {
 
 #[tokio::test]
 async fn pass_of_the_first_twin_reports_the_second() {
-    let (home, copy) = production().await;
-    let (first, second) = (open(&twin(&home).await, &copy).await, open(&home, &copy).await);
+    let (primary, copy) = production().await;
+    let (first, second) = (open(&twin(&primary).await, &copy).await, open(&primary, &copy).await);
     // An image of a disk also has the token of its original.
-    for store in [&first.replicas[0].link.home, &home] {
+    for store in [&first.replicas[0].link.primary, &primary] {
         store.delete("_leasehold/origin").await.unwrap();
         store.delete("_leasehold/origin-version").await.unwrap();
     }
@@ -102,9 +102,9 @@ async fn pass_of_the_first_twin_reports_the_second() {
 }
 
 #[tokio::test]
-async fn writes_of_two_processes_at_one_home_keep_nothing() {
-    let (home, copy) = production().await;
-    let (one, two) = (open(&home, &copy).await, open(&home, &copy).await);
+async fn writes_of_two_processes_in_one_primary_keep_nothing() {
+    let (primary, copy) = production().await;
+    let (one, two) = (open(&primary, &copy).await, open(&primary, &copy).await);
     for round in 0..5 {
         for mirror in [&one, &two, &one] {
             mirror.store().put("a", round.to_string()).await.unwrap();
@@ -143,12 +143,12 @@ async fn regions_without_attributes_are_repaired_by_a_pass() {
 
 #[tokio::test]
 async fn trash_entry_is_not_older_than_its_value() {
-    let (home, copy) = production().await;
-    let (now, week) = (home.environment().clock.wall(), Duration::from_secs(7 * 24 * 3600));
+    let (primary, copy) = production().await;
+    let (now, week) = (primary.environment().clock.wall(), Duration::from_secs(7 * 24 * 3600));
     let behind = with_wall_time(move || now - 2 * week);
-    home.delete("a").await.unwrap();
-    open(&home, &copy.clone().with_environment(behind)).await.run().await.unwrap();
-    let mirror = open(&home, &copy).await;
+    primary.delete("a").await.unwrap();
+    open(&primary, &copy.clone().with_environment(behind)).await.run().await.unwrap();
+    let mirror = open(&primary, &copy).await;
     mirror.run().await.unwrap();
     let kept: Vec<_> = mirror.kept().try_collect().await.unwrap();
     assert!(kept[0].removed > now - week);

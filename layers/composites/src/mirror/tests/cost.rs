@@ -17,26 +17,26 @@ fn bucket() -> Store {
 }
 
 /// Opens a mirror an hour after the writes. `stop` counts its calls, except lists.
-async fn open_later(home: &Store, copy: &Store, stop: &Arc<Stop>) -> MirrorStore {
+async fn open_later(primary: &Store, copy: &Store, stop: &Arc<Stop>) -> MirrorStore {
     let counted = |store: &Store| stop.wrap(store);
     // The clock is ahead of the stores, so that all writes seem to be old.
     let environment = with_wall_time(|| SystemClock.wall() + Duration::from_secs(3600));
-    open(&counted(home).with_environment(environment), &counted(copy)).await
+    open(&counted(primary).with_environment(environment), &counted(copy)).await
 }
 
 #[tokio::test]
 async fn second_pass_sends_one_request_per_200_keys() {
     const KEYS: usize = 20_000;
-    let (home, copy, stop) = (bucket(), bucket(), Stop::new(Moment::Before));
+    let (primary, copy, stop) = (bucket(), bucket(), Stop::new(Moment::Before));
     for key in 0..KEYS {
-        home.put(key.to_string(), "1").await.unwrap();
+        primary.put(key.to_string(), "1").await.unwrap();
     }
-    let mirror = open_later(&home, &copy, &stop).await;
+    let mirror = open_later(&primary, &copy, &stop).await;
     mirror.run().await.unwrap();
     // Both stores are listed, and the kept values.
     let pages = 2 * (KEYS / PAGE_KEYS + 1) + 1;
     for changed in ["10", "new"] {
-        home.put(changed, "2").await.unwrap();
+        primary.put(changed, "2").await.unwrap();
         stop.at(KEYS / 200 - pages);
         let stats = stop.run(mirror.run()).await.expect("the pass stays within its requests").unwrap();
         assert_eq!((stats.copied, text(&copy, changed).await.unwrap()), (1, "2".into()));
@@ -45,11 +45,11 @@ async fn second_pass_sends_one_request_per_200_keys() {
 
 #[tokio::test]
 async fn index_hides_no_change_of_the_copy() {
-    let (home, copy, stop) = (bucket(), bucket(), Stop::new(Moment::Before));
+    let (primary, copy, stop) = (bucket(), bucket(), Stop::new(Moment::Before));
     for key in ["deleted", "replaced"] {
-        home.put(key, "1").await.unwrap();
+        primary.put(key, "1").await.unwrap();
     }
-    let mirror = open_later(&home, &copy, &stop).await;
+    let mirror = open_later(&primary, &copy, &stop).await;
     mirror.run().await.unwrap();
     copy.delete("deleted").await.unwrap();
     copy.put("replaced", "2").await.unwrap();
@@ -61,9 +61,9 @@ async fn index_hides_no_change_of_the_copy() {
 
 #[tokio::test]
 async fn damaged_index_is_ignored() {
-    let (home, copy, stop) = (bucket(), bucket(), Stop::new(Moment::Before));
-    home.put("k", "1").await.unwrap();
-    let mirror = open_later(&home, &copy, &stop).await;
+    let (primary, copy, stop) = (bucket(), bucket(), Stop::new(Moment::Before));
+    primary.put("k", "1").await.unwrap();
+    let mirror = open_later(&primary, &copy, &stop).await;
     mirror.run().await.unwrap();
     let parts = copy.list("_leasehold/index-of-home/").await.unwrap();
     copy.put(&parts[0].key, "noise").await.unwrap();
@@ -72,11 +72,15 @@ async fn damaged_index_is_ignored() {
 
 #[tokio::test]
 async fn key_written_near_the_last_pass_is_read_again() {
-    let (home, copy) = (bucket(), bucket());
-    let mirror = open(&home, &copy).await;
+    let (primary, copy) = (bucket(), bucket());
+    let mirror = open(&primary, &copy).await;
     // Writes in the same second have the same entry in the list.
     for kind in ["text/plain", "text/html", "text/css"] {
-        home.put("k", "1").attributes(Attributes::new().with("content-type", kind).unwrap()).await.unwrap();
+        primary
+            .put("k", "1")
+            .attributes(Attributes::new().with("content-type", kind).unwrap())
+            .await
+            .unwrap();
         mirror.run().await.unwrap();
         assert_eq!(copy.head("k").await.unwrap().unwrap().attributes.get("content-type"), Some(kind));
     }

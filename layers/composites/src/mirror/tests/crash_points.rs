@@ -8,30 +8,30 @@ use super::{memory, open, text};
 
 /// Stops a pass at call number `call`. Returns `false` if the pass has fewer calls.
 async fn stop_at(call: usize, moment: Moment) -> bool {
-    let (home, copy) = (memory(), memory());
-    let mirror = open(&home, &copy).await;
+    let (primary, copy) = (memory(), memory());
+    let mirror = open(&primary, &copy).await;
     // The copy has an older value of some keys, and tombstones of different ages.
     for key in ["created again", "deleted", "forgotten", "kept", "replaced"] {
-        home.put(key, "old").await.unwrap();
+        primary.put(key, "old").await.unwrap();
     }
     mirror.run().await.unwrap();
-    home.delete("forgotten").await.unwrap();
+    primary.delete("forgotten").await.unwrap();
     mirror.run().await.unwrap();
-    home.delete("created again").await.unwrap();
+    primary.delete("created again").await.unwrap();
     mirror.run().await.unwrap();
-    home.delete("deleted").await.unwrap();
-    home.put("created", "old").await.unwrap();
-    home.put("replaced", "new").await.unwrap();
+    primary.delete("deleted").await.unwrap();
+    primary.put("created", "old").await.unwrap();
+    primary.put("replaced", "new").await.unwrap();
 
     let stop = Stop::new(moment);
     let stopping = |store: &Store| stop.wrap(store);
-    let stopped = open(&stopping(&home), &stopping(&copy)).await;
+    let stopped = open(&stopping(&primary), &stopping(&copy)).await;
     stop.at(call);
     let was_stopped = stop.run(stopped.run()).await.is_none();
 
-    home.put("created again", "new").await.unwrap();
-    home.put("created", "new").await.unwrap();
-    home.delete("replaced").await.unwrap();
+    primary.put("created again", "new").await.unwrap();
+    primary.put("created", "new").await.unwrap();
+    primary.delete("replaced").await.unwrap();
     let check = async |is_late: bool| {
         assert_eq!(mirror.run().await.unwrap().failed, 0);
         assert_eq!(mirror.verify_contents().await.unwrap().keys, [], "call {call}, {moment:?}, {is_late}");

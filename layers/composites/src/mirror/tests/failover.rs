@@ -9,7 +9,7 @@ use leasehold_testkit::TestClock;
 use super::{Mirror, MirrorStore, memory, text};
 
 struct Stores {
-    home: Store,
+    primary: Store,
     copy: Store,
     /// Faults between the mirror and home.
     faults: FaultInjection,
@@ -18,11 +18,11 @@ struct Stores {
 }
 
 async fn open() -> Stores {
-    let (home, copy) = (memory(), memory());
+    let (primary, copy) = (memory(), memory());
     let clock =
         TestClock::manual().starting_at(SystemTime::UNIX_EPOCH).with_sleep(|time| SystemClock.sleep(time));
     let (faults, environment) = (FaultInjection::new(), clock.environment());
-    let reached = home.clone().layer(faults.clone()).with_environment(environment);
+    let reached = primary.clone().layer(faults.clone()).with_environment(environment);
     let mirror =
         Mirror::new(reached).copy(copy.clone()).failover_reads().read_timeout(Duration::from_millis(1));
     let mirror = mirror.open().await.unwrap();
@@ -30,12 +30,12 @@ async fn open() -> Stores {
     for _ in 0..10 {
         copy.increment("_leasehold/unused", 1).await.unwrap();
     }
-    Stores { home, copy, faults, clock, mirror }
+    Stores { primary, copy, faults, clock, mirror }
 }
 
 #[tokio::test]
-async fn reads_continue_while_home_is_away() {
-    let Stores { home, faults, mirror, copy, .. } = open().await;
+async fn reads_continue_while_primary_is_away() {
+    let Stores { primary, faults, mirror, copy, .. } = open().await;
     let store = mirror.store();
     store.put("a", "1").await.unwrap();
     let version = store.put("k", "a long value").await.unwrap();
@@ -62,11 +62,11 @@ async fn reads_continue_while_home_is_away() {
     let error = store.put("k", "2").if_match(version).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable);
     assert_eq!(text(&copy, "k").await.unwrap(), "a long value");
-    assert_eq!(text(&home, "k").await.unwrap(), "a long value");
+    assert_eq!(text(&primary, "k").await.unwrap(), "a long value");
 }
 
 #[tokio::test]
-async fn silent_home_is_replaced_after_the_timeout() {
+async fn silent_primary_is_replaced_after_the_timeout() {
     let Stores { faults, mirror, .. } = open().await;
     mirror.store().put("k", "1").await.unwrap();
     mirror.run().await.unwrap();
@@ -75,18 +75,18 @@ async fn silent_home_is_replaced_after_the_timeout() {
 }
 
 #[tokio::test]
-async fn missing_key_at_home_is_not_read_from_a_copy() {
-    let Stores { home, mirror, .. } = open().await;
+async fn missing_key_in_primary_is_not_read_from_a_copy() {
+    let Stores { primary, mirror, .. } = open().await;
     mirror.store().put("k", "1").await.unwrap();
     mirror.run().await.unwrap();
-    home.delete("k").await.unwrap();
+    primary.delete("k").await.unwrap();
     assert_eq!(text(mirror.store(), "k").await, None);
 }
 
 #[tokio::test]
 async fn incomplete_copy_does_not_hide_keys() {
-    let Stores { home, faults, mirror, .. } = open().await;
-    home.put("existing", "1").await.unwrap();
+    let Stores { primary, faults, mirror, .. } = open().await;
+    primary.put("existing", "1").await.unwrap();
     mirror.store().put("k", "1").await.unwrap();
     mirror.store().flush().await.unwrap();
     faults.set_disconnected(true);
@@ -96,11 +96,11 @@ async fn incomplete_copy_does_not_hide_keys() {
 }
 
 #[tokio::test]
-async fn home_is_asked_again_after_a_pause() {
-    let Stores { home, faults, clock, mirror, .. } = open().await;
+async fn primary_is_asked_again_after_a_pause() {
+    let Stores { primary, faults, clock, mirror, .. } = open().await;
     mirror.store().put("k", "old").await.unwrap();
     mirror.run().await.unwrap();
-    home.put("k", "new").await.unwrap();
+    primary.put("k", "new").await.unwrap();
     faults.set_disconnected(true);
     for _ in 0..5 {
         assert_eq!(text(mirror.store(), "k").await.unwrap(), "old");

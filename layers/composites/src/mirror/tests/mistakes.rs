@@ -27,12 +27,12 @@ async fn kept(mirror: &MirrorStore) -> Vec<KeptCopy> {
 }
 
 /// Returns a mirror, its copy, and a duplicate of home that lacks the last writes of `a` and `b`.
-async fn mirror_with_old_home() -> (MirrorStore, Store, Store) {
-    let (home, copy) = (memory(), memory());
-    let mirror = open(&home, &copy).await;
+async fn mirror_with_old_primary() -> (MirrorStore, Store, Store) {
+    let (primary, copy) = (memory(), memory());
+    let mirror = open(&primary, &copy).await;
     mirror.store().put("a", "old").await.unwrap();
     mirror.run().await.unwrap();
-    let old = duplicate(&home).await;
+    let old = duplicate(&primary).await;
     for key in ["a", "b"] {
         mirror.store().put(key, "new").await.unwrap();
     }
@@ -41,8 +41,8 @@ async fn mirror_with_old_home() -> (MirrorStore, Store, Store) {
 }
 
 /// Checks that a pass, a repair and the copying of a write all leave the copy as it is.
-async fn assert_refused(home: &Store, copy: &Store) {
-    let mirror = Mirror::new(home.clone()).copy(copy.clone()).wait_for_copies().open().await.unwrap();
+async fn assert_refused(primary: &Store, copy: &Store) {
+    let mirror = Mirror::new(primary.clone()).copy(copy.clone()).wait_for_copies().open().await.unwrap();
     let before = values(copy).await;
     assert_eq!(mirror.run().await.unwrap_err().kind(), ErrorKind::InvalidInput);
     assert_eq!(mirror.heal().await.unwrap_err().kind(), ErrorKind::InvalidInput);
@@ -60,7 +60,7 @@ async fn values(copy: &Store) -> Vec<Entry> {
 }
 
 #[tokio::test]
-async fn other_home_changes_no_copy() {
+async fn other_primary_changes_no_copy() {
     // No pass has run: copying a write is enough to tie the copy to its home.
     let copy = memory();
     let mirror = open(&memory(), &copy).await;
@@ -74,15 +74,15 @@ async fn other_home_changes_no_copy() {
 }
 
 #[tokio::test]
-async fn home_from_before_the_last_pass_changes_no_copy() {
-    let (mirror, copy, old) = mirror_with_old_home().await;
+async fn primary_from_before_the_last_pass_changes_no_copy() {
+    let (mirror, copy, old) = mirror_with_old_primary().await;
     mirror.run().await.unwrap();
     assert_refused(&old, &copy).await;
 }
 
 #[tokio::test]
-async fn home_with_an_older_value_stops_the_pass() {
-    let (_, copy, old) = mirror_with_old_home().await;
+async fn primary_with_an_older_value_stops_the_pass() {
+    let (_, copy, old) = mirror_with_old_primary().await;
     let mirror = open(&old, &copy).await;
     for error in [mirror.run().await.unwrap_err(), mirror.heal().await.unwrap_err()] {
         assert!(error.message().contains("older value of \"a\""), "{error}");
@@ -99,9 +99,9 @@ async fn home_with_an_older_value_stops_the_pass() {
 }
 
 #[tokio::test]
-async fn old_home_without_a_sign_loses_no_value() {
+async fn old_primary_without_a_sign_loses_no_value() {
     for heals in [false, true] {
-        let (_, copy, old) = mirror_with_old_home().await;
+        let (_, copy, old) = mirror_with_old_primary().await;
         // The old values get the latest times.
         let mirror = open(&duplicate(&old).await, &copy).await;
         let removed = match heals {
@@ -138,10 +138,10 @@ async fn copy_of_another_mirror_inside_the_copy_is_not_changed() {
 
 #[tokio::test]
 async fn dry_run_counts_and_writes_nothing() {
-    let (_, copy, old) = mirror_with_old_home().await;
-    let home = duplicate(&old).await;
-    let mirror = open(&home, &copy).await;
-    let lists = async || (home.list("").all().await.unwrap(), copy.list("").all().await.unwrap());
+    let (_, copy, old) = mirror_with_old_primary().await;
+    let primary = duplicate(&old).await;
+    let mirror = open(&primary, &copy).await;
+    let lists = async || (primary.list("").all().await.unwrap(), copy.list("").all().await.unwrap());
     let (before, options) = (lists().await, MirrorOptions::default().dry_run());
     let stats = mirror.run_with(options).await.unwrap();
     let check = mirror.heal_with(options).await.unwrap();
@@ -151,10 +151,10 @@ async fn dry_run_counts_and_writes_nothing() {
 
 #[tokio::test]
 async fn own_writes_and_equal_values_are_not_kept() {
-    let (mirror, copy, _) = mirror_with_old_home().await;
+    let (mirror, copy, _) = mirror_with_old_primary().await;
     mirror.store().delete("a").await.unwrap();
     copied(&mirror).await;
-    let moved = open(&duplicate(&mirror.replicas[0].link.home).await, &copy).await;
+    let moved = open(&duplicate(&mirror.replicas[0].link.primary).await, &copy).await;
     assert_eq!(moved.run().await.unwrap().copied, 1);
     assert_eq!(kept(&moved).await.len(), 0);
 }
@@ -162,12 +162,12 @@ async fn own_writes_and_equal_values_are_not_kept() {
 #[tokio::test]
 async fn write_with_unknown_outcome_is_no_proof() {
     // On a bucket, a write does not read the previous value.
-    let (home, copy, faults) =
+    let (primary, copy, faults) =
         (Store::new(ContentVersions::new(Memory::new())), memory(), FaultInjection::new());
-    let mirror = open(&home.clone().layer(faults.clone()), &copy).await;
-    home.put("b", "old").await.unwrap();
+    let mirror = open(&primary.clone().layer(faults.clone()), &copy).await;
+    primary.put("b", "old").await.unwrap();
     mirror.run().await.unwrap();
-    home.put("b", "new").await.unwrap();
+    primary.put("b", "new").await.unwrap();
     faults.next(OperationKind::Put, Fault::ApplyLate);
     assert!(mirror.store().put("b", "newest").await.unwrap_err().is_indeterminate());
     copied(&mirror).await;
@@ -176,10 +176,10 @@ async fn write_with_unknown_outcome_is_no_proof() {
 
 #[tokio::test]
 async fn large_kept_value_expires_after_the_grace_period() {
-    let (home, copy) = (memory(), memory());
-    let mirror = open(&home, &copy).await;
+    let (primary, copy) = (memory(), memory());
+    let mirror = open(&primary, &copy).await;
     for byte in [1, 2] {
-        home.put("k", vec![byte; 2 << 20]).await.unwrap();
+        primary.put("k", vec![byte; 2 << 20]).await.unwrap();
         assert_eq!(mirror.run().await.unwrap().expired, 0);
     }
     assert_eq!(mirror.verify_contents().await.unwrap().different, 0);
@@ -190,15 +190,15 @@ async fn large_kept_value_expires_after_the_grace_period() {
 
 #[tokio::test]
 async fn large_value_that_changes_during_keeping_is_copied() {
-    let (home, copy, gates) = (memory(), memory(), FaultInjection::new());
-    let mirror = open(&home, &copy.clone().layer(gates.clone())).await;
-    home.put("k", "small").await.unwrap();
+    let (primary, copy, gates) = (memory(), memory(), FaultInjection::new());
+    let mirror = open(&primary, &copy.clone().layer(gates.clone())).await;
+    primary.put("k", "small").await.unwrap();
     mirror.run().await.unwrap();
-    home.put("k", vec![1; 2 << 20]).await.unwrap();
+    primary.put("k", vec![1; 2 << 20]).await.unwrap();
     let (key, keeping) = (Key::new("k").unwrap(), gates.hold(OperationKind::Put));
     let change = async {
         keeping.arrived().await;
-        home.put("k", "newest").await.unwrap();
+        primary.put("k", "newest").await.unwrap();
         keeping.open();
     };
     tokio::join!(mirror.replicas[0].copy_key(&key, None), change).0.unwrap();
@@ -207,25 +207,25 @@ async fn large_value_that_changes_during_keeping_is_copied() {
 
 #[tokio::test]
 async fn recover_does_not_replace_the_record_of_a_lock() {
-    let home = memory();
-    let mirror = open(&home, &memory()).await;
+    let primary = memory();
+    let mirror = open(&primary, &memory()).await;
     for token in ["1", "2"] {
-        home.put("_locks/job", token).await.unwrap();
+        primary.put("_locks/job", token).await.unwrap();
         mirror.run().await.unwrap();
     }
     assert!(!mirror.recover(&kept(&mirror).await[0]).await.unwrap());
-    assert_eq!(text(&home, "_locks/job").await.unwrap(), "2");
+    assert_eq!(text(&primary, "_locks/job").await.unwrap(), "2");
 }
 
 #[tokio::test]
 async fn failed_key_is_reported_until_a_pass_is_complete() {
-    let (home, copy, faults) = (memory(), memory(), FaultInjection::new());
-    let mirror = open(&home, &copy.clone().layer(faults.clone())).await;
+    let (primary, copy, faults) = (memory(), memory(), FaultInjection::new());
+    let mirror = open(&primary, &copy.clone().layer(faults.clone())).await;
     mirror.run().await.unwrap();
-    home.put("k", "1").await.unwrap();
+    primary.put("k", "1").await.unwrap();
     faults.next_on("k", OperationKind::Put, Fault::LoseRequest).unwrap();
     assert!(!mirror.run().await.unwrap().is_complete());
-    let status = &open(&home, &copy).await.status().await[0];
+    let status = &open(&primary, &copy).await.status().await[0];
     assert_eq!((status.is_complete(), status.failed), (false, 1));
     Mirror::new(memory()).copy(copy.clone()).restore().await.unwrap_err();
     mirror.run().await.unwrap();
@@ -234,8 +234,8 @@ async fn failed_key_is_reported_until_a_pass_is_complete() {
 
 #[tokio::test]
 async fn replica_emptied_beside_a_program_can_be_filled_again() {
-    let (home, copy) = (memory(), memory());
-    let running = open(&home, &copy).await;
+    let (primary, copy) = (memory(), memory());
+    let running = open(&primary, &copy).await;
     running.store().put("a", "1").await.unwrap();
     copied(&running).await;
     for entry in copy.adapter().list(Default::default()).try_collect::<Vec<_>>().await.unwrap() {
@@ -246,14 +246,14 @@ async fn replica_emptied_beside_a_program_can_be_filled_again() {
     running.store().delete("a").await.unwrap();
     copied(&running).await;
     let before = values(&copy).await;
-    for mirror in [&running, &open(&home, &copy).await] {
+    for mirror in [&running, &open(&primary, &copy).await] {
         assert!(mirror.run().await.unwrap_err().message().contains("mirror set-copies"));
         mirror.store().put("c", "3").await.unwrap();
         mirror.store().flush().await.unwrap();
     }
     assert_eq!(values(&copy).await, before);
 
-    let plan = Mirror::new(home).copy(copy.clone()).plan_copies().await.unwrap();
+    let plan = Mirror::new(primary).copy(copy.clone()).plan_copies().await.unwrap();
     assert!(plan.run().await.unwrap().run().await.unwrap().is_complete());
     assert_eq!(text(&copy, "c").await.unwrap(), "3");
     assert!(running.run().await.unwrap().is_complete());
@@ -261,13 +261,13 @@ async fn replica_emptied_beside_a_program_can_be_filled_again() {
 
 #[tokio::test]
 async fn store_with_other_values_does_not_replace_a_replica() {
-    let (home, other) = (memory(), memory());
-    open(&home, &memory()).await;
+    let (primary, other) = (memory(), memory());
+    open(&primary, &memory()).await;
     other.put("a", "of another program").await.unwrap();
     let before = values(&other).await;
-    let mistyped = open(&home, &other).await;
+    let mistyped = open(&primary, &other).await;
     mistyped.store().put("b", "1").await.unwrap();
     mistyped.run().await.unwrap_err();
-    Mirror::new(home).copy(other.clone()).plan_copies().await.unwrap_err();
+    Mirror::new(primary).copy(other.clone()).plan_copies().await.unwrap_err();
     assert_eq!(values(&other).await, before);
 }

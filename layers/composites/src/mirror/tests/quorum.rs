@@ -30,8 +30,8 @@ impl Replicas {
         });
         let stores = [memory(), memory()];
         let [a, b] = [0, 1].map(|index| stores[index].clone().layer(faults[index].clone()));
-        let home = memory().with_environment(environment);
-        let mirror = mirror(&home, &[&a, &b]).write_quorum(1).open().await.unwrap();
+        let primary = memory().with_environment(environment);
+        let mirror = mirror(&primary, &[&a, &b]).write_quorum(1).open().await.unwrap();
         mirror.store().put("k", "first").await.unwrap();
         mirror.store().flush().await.unwrap();
         mirror.run().await.unwrap();
@@ -39,9 +39,10 @@ impl Replicas {
     }
 
     async fn restore(&self, survivors: &[usize]) -> Store {
-        let (home, copies) = (memory(), Vec::from_iter(survivors.iter().map(|index| &self.stores[*index])));
-        mirror(&home, &copies).plan_restore().await.unwrap().read_only().run().await.unwrap();
-        home
+        let (primary, copies) =
+            (memory(), Vec::from_iter(survivors.iter().map(|index| &self.stores[*index])));
+        mirror(&primary, &copies).plan_restore().await.unwrap().read_only().run().await.unwrap();
+        primary
     }
 }
 
@@ -140,9 +141,9 @@ impl Hooks for WithoutTimes {
 /// The faults are those of the primary, and of the first replica.
 async fn open_without_times() -> ([Store; 2], MirrorStore, [FaultInjection; 2]) {
     let (stores, faults) = ([memory(), memory()], [(); 2].map(|()| FaultInjection::new()));
-    let home = Store::new(Hooked(WithoutTimes(memory()))).with_environment(paused_environment());
-    let (home, first) = (home.layer(faults[0].clone()), stores[0].clone().layer(faults[1].clone()));
-    let mirror = mirror(&home, &[&first, &stores[1]]).write_quorum(1).open().await.unwrap();
+    let primary = Store::new(Hooked(WithoutTimes(memory()))).with_environment(paused_environment());
+    let (primary, first) = (primary.layer(faults[0].clone()), stores[0].clone().layer(faults[1].clone()));
+    let mirror = mirror(&primary, &[&first, &stores[1]]).write_quorum(1).open().await.unwrap();
     for key in ["changed", "deleted", "created"] {
         mirror.store().put(key, "old").await.unwrap();
     }
@@ -183,16 +184,16 @@ async fn restore_without_times_has_acknowledged_writes() {
 #[tokio::test(start_paused = true)]
 async fn restore_without_times_names_overlapping_reads() {
     let (stores, mirror, faults) = open_without_times().await;
-    let (key, home) = (Key::new("changed").unwrap(), &mirror.replicas[0].link.home);
+    let (key, primary) = (Key::new("changed").unwrap(), &mirror.replicas[0].link.primary);
     // The read that starts first is slow, and returns the newer value.
     let gate = faults[0].hold(OperationKind::Get);
     let writes = async {
         gate.arrived().await;
         sleep(SECOND).await;
-        home.put(&key, "second").await.unwrap();
+        primary.put(&key, "second").await.unwrap();
         mirror.replicas[0].copy_key(&key, None).await.unwrap();
         sleep(SECOND).await;
-        home.put(&key, "third").await.unwrap();
+        primary.put(&key, "third").await.unwrap();
         gate.open();
     };
     tokio::join!(mirror.replicas[1].copy_key(&key, None), writes).0.unwrap();

@@ -23,7 +23,7 @@ fn faults(seed: u64) -> FaultInjection {
 }
 
 /// Writes through random mirrors. Returns the versions that the key had at home.
-async fn write(home: &Store, mirrors: &[MirrorStore], random: &mut fastrand::Rng) -> Vec<Version> {
+async fn write(primary: &Store, mirrors: &[MirrorStore], random: &mut fastrand::Rng) -> Vec<Version> {
     let mut versions = Vec::new();
     for number in 0..WRITES {
         let store = mirrors[random.usize(..mirrors.len())].store();
@@ -32,7 +32,7 @@ async fn write(home: &Store, mirrors: &[MirrorStore], random: &mut fastrand::Rng
             true => store.put("k", number.to_string()).await.map(drop),
             false => store.delete("k").await,
         };
-        versions.extend(home.head("k").await.unwrap().map(|metadata| metadata.version));
+        versions.extend(primary.head("k").await.unwrap().map(|metadata| metadata.version));
         // Some writes follow each other faster than they can be copied.
         tokio::time::sleep(Duration::from_micros(random.u64(..300))).await;
     }
@@ -48,14 +48,14 @@ async fn shown(copy: &Store) -> Option<Version> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn copies_follow_home_in_order_despite_faults() {
+async fn copies_follow_primary_in_order_despite_faults() {
     for seed in 0..ROUNDS {
-        let (home, copy) = (memory(), memory());
-        open(&home, &copy).await;
+        let (primary, copy) = (memory(), memory());
+        open(&primary, &copy).await;
         let connections = [seed, seed + ROUNDS, seed + 2 * ROUNDS].map(faults);
         let mut mirrors = Vec::new();
         for faults in &connections {
-            mirrors.push(open(&home, &copy.clone().layer(faults.clone())).await);
+            mirrors.push(open(&primary, &copy.clone().layer(faults.clone())).await);
         }
         let is_done = AtomicBool::new(false);
         let observe = async {
@@ -67,7 +67,7 @@ async fn copies_follow_home_in_order_despite_faults() {
             seen
         };
         let run = async {
-            let versions = write(&home, &mirrors, &mut fastrand::Rng::with_seed(seed)).await;
+            let versions = write(&primary, &mirrors, &mut fastrand::Rng::with_seed(seed)).await;
             for faults in &connections {
                 faults.apply_late_writes().await;
             }
@@ -76,7 +76,7 @@ async fn copies_follow_home_in_order_despite_faults() {
         };
         let (mut seen, versions) = tokio::join!(observe, run);
         drop(mirrors);
-        let mirror = open(&home, &copy).await;
+        let mirror = open(&primary, &copy).await;
         mirror.run().await.unwrap();
         seen.extend(shown(&copy).await);
         seen.dedup();

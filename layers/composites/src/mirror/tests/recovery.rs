@@ -37,9 +37,9 @@ async fn heal_restores_damaged_values_in_both_stores() {
 }
 
 #[tokio::test]
-async fn lost_home_is_restored_from_a_copy() {
+async fn lost_primary_is_restored_from_a_copy() {
     let copies = [memory(), memory()];
-    let mirror = |home: &Store| copies.iter().cloned().fold(Mirror::new(home.clone()), Mirror::copy);
+    let mirror = |primary: &Store| copies.iter().cloned().fold(Mirror::new(primary.clone()), Mirror::copy);
     let old = mirror(&memory()).open().await.unwrap();
     let attributes = Attributes::new().with("content-type", "text/plain").unwrap();
     old.store().put("a", "1").attributes(attributes.clone()).await.unwrap();
@@ -73,17 +73,18 @@ async fn lost_home_is_restored_from_a_copy() {
 
 #[tokio::test]
 async fn mirror_opens_while_one_store_is_away() {
-    let (home, copy) = (memory(), memory());
+    let (primary, copy) = (memory(), memory());
     let faults = FaultInjection::new();
     let away = |store: &Store| store.clone().layer(faults.clone());
-    let mirror = open(&home, &copy).await;
+    let mirror = open(&primary, &copy).await;
     mirror.store().put("k", "1").await.unwrap();
     mirror.run().await.unwrap();
     faults.set_disconnected(true);
-    let without_copy = open(&home, &away(&copy)).await;
+    let without_copy = open(&primary, &away(&copy)).await;
     without_copy.store().put("k", "2").await.unwrap();
-    let without_home = Mirror::new(away(&home)).copy(copy.clone()).failover_reads().open().await.unwrap();
-    assert_eq!(text(without_home.store(), "k").await.unwrap(), "1");
+    let without_primary =
+        Mirror::new(away(&primary)).copy(copy.clone()).failover_reads().open().await.unwrap();
+    assert_eq!(text(without_primary.store(), "k").await.unwrap(), "1");
     faults.set_disconnected(false);
     without_copy.store().put("other", "1").await.unwrap();
     without_copy.run().await.unwrap();
@@ -96,8 +97,9 @@ async fn gate_opened_first_by_two_processes_accepts_both() {
         let (stores, pauses) = ([memory(), memory()], FaultInjection::new());
         let mut slow = stores.clone();
         slow[paused] = slow[paused].clone().layer(pauses.clone());
-        let open =
-            async |[home, copy]: &[Store; 2]| Gate::open(home, copy, "test", GateOptions::default()).await;
+        let open = async |[primary, copy]: &[Store; 2]| {
+            Gate::open(primary, copy, "test", GateOptions::default()).await
+        };
         // The slow process has seen that the store has no id.
         let reply = pauses.hold_reply(OperationKind::Get);
         let fast = async {
@@ -111,11 +113,11 @@ async fn gate_opened_first_by_two_processes_accepts_both() {
 
 #[tokio::test]
 async fn plan_copies_adds_and_removes_copies() {
-    let (home, first, second) = (memory(), memory(), memory());
-    let mirror = open(&home, &first).await;
+    let (primary, first, second) = (memory(), memory(), memory());
+    let mirror = open(&primary, &first).await;
     mirror.store().put("k", "1").await.unwrap();
     mirror.run().await.unwrap();
-    let extended = Mirror::new(home.clone()).copy(first.clone()).copy(second.clone());
+    let extended = Mirror::new(primary.clone()).copy(first.clone()).copy(second.clone());
     let error = extended.clone().open().await.unwrap().run().await.unwrap_err();
     assert!(error.message().contains("mirror set-copies"), "{error}");
     let plan = extended.plan_copies().await.unwrap();
@@ -124,28 +126,28 @@ async fn plan_copies_adds_and_removes_copies() {
     assert_eq!(plan.run().await.unwrap().run().await.unwrap().copied, 1);
     assert_eq!(text(&second, "k").await.unwrap(), "1");
 
-    let reduced = Mirror::new(home.clone()).copy(second.clone()).plan_copies().await.unwrap();
+    let reduced = Mirror::new(primary.clone()).copy(second.clone()).plan_copies().await.unwrap();
     reduced.run().await.unwrap().store().delete("k").await.unwrap();
-    open(&home, &second).await.run().await.unwrap();
+    open(&primary, &second).await.run().await.unwrap();
     assert_eq!(text(&first, "k").await.unwrap(), "1");
     assert_eq!(extended.open().await.unwrap_err().kind(), ErrorKind::InvalidInput);
 }
 
 #[tokio::test]
 async fn plan_copies_wrong_stores_are_refused() {
-    let (home, copy, used, other_copy) = (memory(), memory(), memory(), memory());
-    open(&home, &copy).await.run().await.unwrap();
+    let (primary, copy, used, other_copy) = (memory(), memory(), memory(), memory());
+    open(&primary, &copy).await.run().await.unwrap();
     open(&memory(), &other_copy).await;
     used.put("precious", "1").await.unwrap();
-    for (home, copy) in [
-        (&home, &used),
-        (&home, &other_copy),
-        (&home, &home),
-        (&copy, &home),
+    for (primary, copy) in [
+        (&primary, &used),
+        (&primary, &other_copy),
+        (&primary, &primary),
+        (&copy, &primary),
         (&memory(), &copy),
         (&used, &memory()),
     ] {
-        let error = Mirror::new(home.clone()).copy(copy.clone()).plan_copies().await.unwrap_err();
+        let error = Mirror::new(primary.clone()).copy(copy.clone()).plan_copies().await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidInput);
     }
 }

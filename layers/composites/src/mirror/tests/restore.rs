@@ -7,22 +7,22 @@ use super::{keys, memory, mirror, open, text};
 
 /// Returns a home with the keys `a`, `b` and `c`, and two complete copies.
 async fn complete_mirror() -> [Store; 3] {
-    let [home, first, second] = [(); 3].map(|()| memory());
+    let [primary, first, second] = [(); 3].map(|()| memory());
     for key in ["a", "b", "c"] {
-        home.put(key, "old").await.unwrap();
+        primary.put(key, "old").await.unwrap();
     }
-    mirror(&home, &[&first, &second]).open().await.unwrap().run().await.unwrap();
-    [home, first, second]
+    mirror(&primary, &[&first, &second]).open().await.unwrap().run().await.unwrap();
+    [primary, first, second]
 }
 
 #[tokio::test]
 async fn restore_wrong_stores_changes_nothing() {
-    let ([home, first, second], [_, foreign, _]) = (complete_mirror().await, complete_mirror().await);
+    let ([primary, first, second], [_, foreign, _]) = (complete_mirror().await, complete_mirror().await);
     let (new, typo, used) = (memory(), memory(), memory());
     used.put("a", "other").await.unwrap();
     let lists = async || {
         let mut lists = Vec::new();
-        for store in [&home, &first, &second, &foreign, &new, &typo, &used] {
+        for store in [&primary, &first, &second, &foreign, &new, &typo, &used] {
             lists.push(store.list("").all().await.unwrap());
         }
         lists
@@ -32,11 +32,11 @@ async fn restore_wrong_stores_changes_nothing() {
         mirror(&new, &[&typo, &second]),
         mirror(&new, &[&second, &typo]),
         mirror(&new, &[&first, &foreign]),
-        mirror(&new, &[&home]),
+        mirror(&new, &[&primary]),
         mirror(&new, &[]),
         mirror(&used, &[&first]),
         mirror(&first, &[&second]),
-        mirror(&home, &[&first, &second]),
+        mirror(&primary, &[&first, &second]),
     ] {
         assert_eq!(wrong.restore().await.unwrap_err().kind(), ErrorKind::InvalidInput);
         assert_eq!(lists().await, before);
@@ -53,11 +53,11 @@ async fn restore_first_copy_without_record_succeeds() {
 
 #[tokio::test]
 async fn restore_takes_the_newest_state_of_each_key() {
-    let [home, behind, current] = complete_mirror().await;
-    home.put("a", "new").await.unwrap();
-    home.delete("b").await.unwrap();
-    home.put("d", "new").await.unwrap();
-    let both = mirror(&home, &[&behind, &current]).open().await.unwrap();
+    let [primary, behind, current] = complete_mirror().await;
+    primary.put("a", "new").await.unwrap();
+    primary.delete("b").await.unwrap();
+    primary.put("d", "new").await.unwrap();
+    let both = mirror(&primary, &[&behind, &current]).open().await.unwrap();
     both.replicas[1].clone().run_pass(Default::default(), 0, 1, &Default::default()).await.unwrap();
 
     let new = memory();
@@ -66,7 +66,7 @@ async fn restore_takes_the_newest_state_of_each_key() {
     assert_eq!(text(&new, "a").await.unwrap(), "new");
     assert!(restored.run().await.unwrap().is_complete());
     // The copies refuse the lost home if it returns, also in a process that still runs.
-    mirror(&home, &[&behind, &current]).open().await.unwrap().run().await.unwrap_err();
+    mirror(&primary, &[&behind, &current]).open().await.unwrap().run().await.unwrap_err();
     both.run().await.unwrap_err();
 }
 
@@ -107,9 +107,9 @@ async fn restore_incomplete(copy: &Store, reason: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn restore_copy_without_a_pass_needs_consent() {
-    let (home, copy) = (memory(), memory());
-    home.put("earlier", "1").await.unwrap();
-    let mirror = open(&home, &copy).await;
+    let (primary, copy) = (memory(), memory());
+    primary.put("earlier", "1").await.unwrap();
+    let mirror = open(&primary, &copy).await;
     mirror.store().put("later", "1").await.unwrap();
     mirror.store().flush().await.unwrap();
     assert_eq!(restore_incomplete(&copy, "no sync").await, ["later"]);
@@ -124,9 +124,9 @@ async fn restore_copy_that_lost_values_needs_consent() {
 
 #[tokio::test]
 async fn restore_copy_without_attributes_needs_consent() {
-    let [home, copy, other] = complete_mirror().await;
-    home.delete("b").await.unwrap();
-    mirror(&home, &[&copy, &other]).open().await.unwrap().run().await.unwrap();
+    let [primary, copy, other] = complete_mirror().await;
+    primary.delete("b").await.unwrap();
+    mirror(&primary, &[&copy, &other]).open().await.unwrap().run().await.unwrap();
     for key in ["a", "b", "c"] {
         copy.put(key, text(&copy, key).await.unwrap()).await.unwrap();
     }

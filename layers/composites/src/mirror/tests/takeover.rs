@@ -9,13 +9,13 @@ use leasehold_testkit::{Moment, Stop, TestClock};
 use super::{kept_texts, keys, memory, mirror, open, text};
 use crate::{MirrorStore, Route};
 
-/// Returns a mirror of `home` with the keys `a` and `b`, and its complete copy.
-async fn production(home: &Store) -> (MirrorStore, Store) {
+/// Returns a mirror of `primary` with the keys `a` and `b`, and its complete copy.
+async fn production(primary: &Store) -> (MirrorStore, Store) {
     let copy = memory();
     for key in ["a", "b"] {
-        home.put(key, "old").await.unwrap();
+        primary.put(key, "old").await.unwrap();
     }
-    let mirror = open(home, &copy).await;
+    let mirror = open(primary, &copy).await;
     mirror.run().await.unwrap();
     (mirror, copy)
 }
@@ -26,8 +26,8 @@ async fn trial(new: &Store, copy: &Store) -> leasehold_core::Result<u64> {
 
 #[tokio::test]
 async fn read_only_restore_writes_nothing_to_the_copy() {
-    let (home, new) = (memory(), memory());
-    let (_, copy) = production(&home).await;
+    let (primary, new) = (memory(), memory());
+    let (_, copy) = production(&primary).await;
     let read_only = copy.clone().layer(ReadOnly);
     let error = mirror(&new, &[&read_only]).restore().await.unwrap_err();
     assert!(matches!(error.kind(), ErrorKind::Unsupported(_)), "{error}");
@@ -40,7 +40,7 @@ async fn read_only_restore_writes_nothing_to_the_copy() {
     drill.store().delete("a").await.unwrap();
     drill.run().await.unwrap();
     assert_eq!(kept_texts(&drill).await.len(), 1);
-    assert!(open(&home, &copy).await.run().await.unwrap().is_complete());
+    assert!(open(&primary, &copy).await.run().await.unwrap().is_complete());
 }
 
 #[tokio::test]
@@ -83,10 +83,10 @@ async fn takeover_after_a_read_only_restore_keeps_later_writes() {
 
 #[tokio::test]
 async fn takeover_by_an_outdated_trial_is_refused() {
-    let (home, new) = (memory(), memory());
-    let (production, copy) = production(&home).await;
+    let (primary, new) = (memory(), memory());
+    let (production, copy) = production(&primary).await;
     trial(&new, &copy).await.unwrap();
-    home.put("a", "new").await.unwrap();
+    primary.put("a", "new").await.unwrap();
     production.run().await.unwrap();
     assert!(mirror(&new, &[&copy]).restore().await.unwrap_err().message().contains("have changed"));
     production.run().await.unwrap();
@@ -94,33 +94,33 @@ async fn takeover_by_an_outdated_trial_is_refused() {
 
 #[tokio::test]
 async fn takeover_of_a_copy_that_changes_meanwhile_is_refused() {
-    let (home, new, pauses) = (memory(), memory(), FaultInjection::new());
-    let (production, copy) = production(&home).await;
+    let (primary, new, pauses) = (memory(), memory(), FaultInjection::new());
+    let (production, copy) = production(&primary).await;
     let plan = mirror(&new.clone().layer(pauses.clone()), &[&copy]).plan_restore().await.unwrap();
     let write = pauses.hold(OperationKind::Put);
     let work = async {
         write.arrived().await;
-        home.put("a", "new").await.unwrap();
+        primary.put("a", "new").await.unwrap();
         production.run().await.unwrap();
         write.open();
     };
     assert!(tokio::join!(plan.run(), work).0.unwrap_err().message().contains("--read-only"));
-    open(&home, &copy).await.run().await.unwrap();
+    open(&primary, &copy).await.run().await.unwrap();
     trial(&new, &copy).await.unwrap();
 }
 
 #[tokio::test]
-async fn plan_names_the_old_home() {
-    let home = memory();
-    let (_, copy) = production(&home).await;
+async fn plan_names_the_old_primary() {
+    let primary = memory();
+    let (_, copy) = production(&primary).await;
     let plan = mirror(&memory(), &[&copy]).plan_restore().await.unwrap();
-    assert_eq!(plan.old_homes, [home.to_string()]);
+    assert_eq!(plan.old_homes, [primary.to_string()]);
 }
 
 #[tokio::test]
-async fn home_works_after_one_of_its_copies_was_taken_over() {
-    let (home, taken, other, new) = (memory(), memory(), memory(), memory());
-    let both = mirror(&home, &[&taken, &other]).failover_reads();
+async fn primary_works_after_one_of_its_copies_was_taken_over() {
+    let (primary, taken, other, new) = (memory(), memory(), memory(), memory());
+    let both = mirror(&primary, &[&taken, &other]).failover_reads();
     both.clone().open().await.unwrap().run().await.unwrap();
     let successor = mirror(&new, &[&taken]).restore().await.unwrap();
 
@@ -132,12 +132,12 @@ async fn home_works_after_one_of_its_copies_was_taken_over() {
         former.status().await.iter().map(|copy| copy.is_complete()).collect::<Vec<_>>(),
         [false, true]
     );
-    mirror(&home, &[&other]).plan_copies().await.unwrap().run().await.unwrap().run().await.unwrap();
+    mirror(&primary, &[&other]).plan_copies().await.unwrap().run().await.unwrap().run().await.unwrap();
     successor.run().await.unwrap();
 }
 
 #[tokio::test]
-async fn combined_home_is_restored_into_a_single_store() {
+async fn combined_primary_is_restored_into_a_single_store() {
     let (_, copy) = production(&Route::new(memory()).open().await.unwrap()).await;
     for _ in 0..2 {
         let new = memory();
@@ -154,7 +154,7 @@ async fn combined_home_is_restored_into_a_single_store() {
 }
 
 #[tokio::test]
-async fn single_home_is_not_restored_into_a_combined_store() {
+async fn single_primary_is_not_restored_into_a_combined_store() {
     let ((_, copy), new) = (production(&memory()).await, Route::new(memory()).open().await.unwrap());
     assert!(mirror(&new, &[&copy]).restore().await.unwrap_err().message().contains("single store"));
 }

@@ -22,8 +22,8 @@ async fn put_and_delete(mirror: &MirrorStore, key: &str) {
 
 #[tokio::test]
 async fn bucket_keeps_only_tombstones_of_reusable_keys() {
-    let (home, copy) = (memory(), Store::new(ContentVersions::new(Memory::new())));
-    let mirror = open(&home, &copy).await;
+    let (primary, copy) = (memory(), Store::new(ContentVersions::new(Memory::new())));
+    let mirror = open(&primary, &copy).await;
     let set_floor = async |slot: u64| {
         let root = Root::at(Cursor { slot, ..Cursor::default() }, 0);
         let root = versioned::encode(FORMAT, &root).unwrap();
@@ -55,8 +55,8 @@ async fn bucket_keeps_only_tombstones_of_reusable_keys() {
 
 #[tokio::test]
 async fn key_that_always_fails_keeps_no_tombstone() {
-    let (home, copy) = (memory(), memory());
-    let mirror = open(&home, &copy).await;
+    let (primary, copy) = (memory(), memory());
+    let mirror = open(&primary, &copy).await;
     copy.put("foreign", "v").await.unwrap();
     put_and_delete(&mirror, "k").await;
     for _ in 0..2 {
@@ -70,8 +70,8 @@ async fn key_that_always_fails_keeps_no_tombstone() {
 
 #[tokio::test(start_paused = true)]
 async fn key_that_always_fails_starts_no_further_sync() {
-    let (home, copy, calls) = (memory().with_environment(paused_environment()), memory(), Metrics::new());
-    let mirror = open(&home.layer(calls.clone()), &copy).await;
+    let (primary, copy, calls) = (memory().with_environment(paused_environment()), memory(), Metrics::new());
+    let mirror = open(&primary.layer(calls.clone()), &copy).await;
     copy.put("foreign", "other").await.unwrap();
     let before = calls.snapshot();
     // No other task runs in the meantime, so the process forgets the last keys.

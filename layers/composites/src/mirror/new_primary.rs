@@ -19,19 +19,19 @@ const FORMAT: u32 = 2;
 
 /// A new primary, and the replicas from which it is restored.
 #[derive(Debug)]
-pub(super) struct NewHome {
+pub(super) struct NewPrimary {
     pub(super) sources: Sources,
     started: Started,
 }
 
-impl NewHome {
-    /// Checks that a restore of `composite` cannot mix its values with others in `home`.
-    pub(super) async fn check(home: &Member<'_>, sources: Sources, composite: &str) -> Result<Self> {
+impl NewPrimary {
+    /// Checks that a restore of `composite` cannot mix its values with others in `primary`.
+    pub(super) async fn check(primary: &Member<'_>, sources: Sources, composite: &str) -> Result<Self> {
         let started = match read_started(&sources.0[0].link).await?.filter(|it| it.composite == composite) {
             Some(started) if !started.copies.is_empty() => started,
             earlier => {
                 if earlier.is_none() {
-                    check_is_empty(home, composite).await?;
+                    check_is_empty(primary, composite).await?;
                 }
                 let copies = sources.fingerprints().await?;
                 Started { format: FORMAT, composite: composite.to_owned(), copies, is_filled: false }
@@ -54,7 +54,7 @@ impl NewHome {
         self.store().put(started_key(self.link()), Json(&self.started)).await?;
         self.store().put(UNFINISHED_RESTORE, "").await?;
         self.store().flush().await?;
-        self.sources.copy_to_home(accepts_ambiguous, stats).await?;
+        self.sources.copy_to_primary(accepts_ambiguous, stats).await?;
         // The snapshots of the lost primary can have values that the replicas lack.
         self.store().delete(SNAPSHOT_HISTORY).await?;
         self.store().flush().await?;
@@ -92,7 +92,7 @@ impl NewHome {
     }
 
     pub(super) fn store(&self) -> &Store {
-        &self.link().home
+        &self.link().primary
     }
 
     fn link(&self) -> &Link {
@@ -102,24 +102,24 @@ impl NewHome {
 
 async fn read_started(link: &Link) -> Result<Option<Started>> {
     let key = started_key(link);
-    let Some(object) = link.home.get(&key).await? else { return Ok(None) };
+    let Some(object) = link.primary.get(&key).await? else { return Ok(None) };
     let bytes = object.bytes().await?;
     versioned::decode(format_args!("{key:?}"), &bytes, FORMAT).map(Some)
 }
 
-async fn check_is_empty(home: &Member<'_>, composite: &str) -> Result<()> {
+async fn check_is_empty(primary: &Member<'_>, composite: &str) -> Result<()> {
     // A restore gives the store its role before it writes anything else.
     let is_own = |record: &Record| {
-        record.role == home.role
+        record.role == primary.role
             && (record.origin() == composite || record.changing.as_deref() == Some(COMMAND))
     };
-    let problem = match active_record(home.store).await?.filter(|record| !is_own(record)) {
+    let problem = match active_record(primary.store).await?.filter(|record| !is_own(record)) {
         Some(record) => format!("the store is {} of {} with other stores", record.role, record.settings()),
-        None if has_keys(home.store).await? => "the store has keys".to_owned(),
+        None if has_keys(primary.store).await? => "the store has keys".to_owned(),
         None => return Ok(()),
     };
-    let message = format!("{problem}, so nothing was restored; use a new, empty store as {}", home.role);
-    Err(Error::invalid_input(message).with_store(home.store))
+    let message = format!("{problem}, so nothing was restored; use a new, empty store as {}", primary.role);
+    Err(Error::invalid_input(message).with_store(primary.store))
 }
 
 fn started_key(link: &Link) -> String {

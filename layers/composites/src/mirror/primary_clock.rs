@@ -16,20 +16,20 @@ const MAX_SKEW: Duration = Duration::from_secs(15 * 60);
 ///
 /// If versions are derived from the content, a write that changes only the attributes changes only
 /// the time in the list. A write in the same second changes nothing there.
-pub(super) struct HomeClock<'a> {
+pub(super) struct PrimaryClock<'a> {
     link: &'a Link,
     /// A time that the primary had reached, and the monotonic time of this process then. `None` if
     /// the primary has unique versions.
     reference: Option<(SystemTime, Duration)>,
 }
 
-impl<'a> HomeClock<'a> {
+impl<'a> PrimaryClock<'a> {
     pub(super) async fn read(link: &'a Link) -> Result<Self> {
-        if link.home.capabilities().supports(Capability::UniqueVersions) {
+        if link.primary.capabilities().supports(Capability::UniqueVersions) {
             return Ok(Self { link, reference: None });
         }
-        let clock = &link.home.environment().clock;
-        let id = link.home.head(link.id_key()).await?;
+        let clock = &link.primary.environment().clock;
+        let id = link.primary.head(link.id_key()).await?;
         let now = id.and_then(|id| id.modified?.checked_add(id.age?));
         let now = now.or_else(|| clock.wall().checked_sub(MAX_SKEW)).unwrap_or(SystemTime::UNIX_EPOCH);
         Ok(Self { link, reference: Some((now, clock.monotonic())) })
@@ -38,7 +38,7 @@ impl<'a> HomeClock<'a> {
     /// Returns `true` if each write from now on changes the entry `listed`.
     pub(super) fn is_settled(&self, listed: &Metadata) -> bool {
         let Some((time, monotonic)) = self.reference else { return true };
-        let now = time + self.link.home.environment().clock.monotonic().saturating_sub(monotonic);
+        let now = time + self.link.primary.environment().clock.monotonic().saturating_sub(monotonic);
         listed
             .modified
             .and_then(|modified| now.duration_since(modified).ok())
