@@ -12,10 +12,10 @@ use leasehold::{
 #[tokio::main]
 async fn main() -> Result<()> {
     let url = |position| std::env::args().nth(position).unwrap_or_else(|| "mem:".into());
-    let (primary, copy) = (leasehold::create(&url(1)).await?, leasehold::open(&url(2)).await?);
+    let (primary, replica) = (leasehold::create(&url(1)).await?, leasehold::open(&url(2)).await?);
     // Simulates an outage below.
     let network = FaultInjection::new();
-    let mirror = Mirror::new(primary.layer(network.clone())).copy(copy).failover_reads().open().await?;
+    let mirror = Mirror::new(primary.layer(network.clone())).copy(replica).failover_reads().open().await?;
     let store = mirror.store();
 
     store.put("reports/2026", "42 orders").await?;

@@ -90,8 +90,8 @@ pub(crate) async fn maintain() -> Cost {
 
 async fn maintained_mirror() -> (ServedBucket, Stack) {
     let bucket = ServedBucket::start().await;
-    let (primary, copy) = (bucket.url("primary"), bucket.url("replica"));
-    let text = format!("store = {{ home = '{primary}', copies = ['{copy}'], read-timeout = '1h' }}");
+    let (primary, replica) = (bucket.url("primary"), bucket.url("replica"));
+    let text = format!("store = {{ home = '{primary}', copies = ['{replica}'], read-timeout = '1h' }}");
     let stack = Stack::parse(&text).unwrap();
     let store = stack.create().await.unwrap().store;
     let values = (0..500).map(|number| (format!("users/{number:04}"), "value"));

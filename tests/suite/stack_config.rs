@@ -429,7 +429,7 @@ async fn wait_for_copies_is_a_boolean_or_a_number() {
     };
     for (value, waits) in [("false", false), ("0", false), ("1", true), ("2", true), ("true", true)] {
         let stack = parse(value).unwrap();
-        assert_eq!(stack.waits_for_copies(), waits);
+        assert_eq!(stack.waits_for_replicas(), waits);
         stack.create().await.unwrap().store.put("k", "v").await.unwrap();
     }
     assert!(parse("3").unwrap().create().await.unwrap_err().to_string().contains("3 of 2 replicas"));

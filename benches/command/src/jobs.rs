@@ -36,10 +36,10 @@ pub(crate) fn compare_imports(directory: &Path) -> bool {
         // The floor receives the files as one, which is prepared outside of its time.
         let rows = "sqlite3 -csv :memory: \"SELECT name, '\\x' || hex(data) FROM fsdir('files') WHERE data NOTNULL\"";
         expect_success(&mut shell(directory, &format!("{rows} > files.csv")));
-        let copy = format!(
+        let replica = format!(
             "psql '{url}' -c 'CREATE TABLE NEW (k text PRIMARY KEY, v bytea)' -c '\\copy NEW FROM files.csv csv'"
         );
-        stores.push(("PostgreSQL", format!("{url}?table=NEW"), "COPY", copy, 4.0));
+        stores.push(("PostgreSQL", format!("{url}?table=NEW"), "COPY", replica, 4.0));
     }
     let rounds = Cell::new(0);
     let renamed = |text: &str| {
@@ -102,10 +102,10 @@ pub(crate) fn count_round_trips(directory: &Path) -> bool {
 
 /// Measures the time and the memory of a first sync. Returns whether all goals are met.
 pub(crate) fn compare_syncs(directory: &Path) -> bool {
-    let mirror = |primary: &str, copy: &str| {
+    let mirror = |primary: &str, replica: &str| {
         fs::write(
             directory.join("sync.toml"),
-            format!("store = {{ home = {primary:?}, copies = [{copy:?}] }}"),
+            format!("store = {{ home = {primary:?}, copies = [{replica:?}] }}"),
         )
         .unwrap();
         let mut command = leasehold("sync.toml");
@@ -126,23 +126,23 @@ pub(crate) fn compare_syncs(directory: &Path) -> bool {
     let is_fast = Comparison::new("first sync of 2,000 values", 1, 1)
         .contender("leasehold", |_, _| {
             let round = own_rounds.next().unwrap();
-            let [primary, copy] = ["home", "copy"].map(|role| proxy.url(&format!("{role}-{round}")));
-            expect_success(mirror(&primary, &copy).arg("init"));
-            expect_success(mirror(&primary, &copy).args(["mirror", "run"]));
+            let [primary, replica] = ["home", "copy"].map(|role| proxy.url(&format!("{role}-{round}")));
+            expect_success(mirror(&primary, &replica).arg("init"));
+            expect_success(mirror(&primary, &replica).args(["mirror", "run"]));
         })
         .contender("rclone", |_, _| {
-            let copy = format!(":s3,description=other:{BUCKET}/rclone-{}", peer_rounds.next().unwrap());
-            let arguments = ["copy", "--transfers=32", &format!(":s3:{BUCKET}/home-0"), &copy];
+            let replica = format!(":s3,description=other:{BUCKET}/rclone-{}", peer_rounds.next().unwrap());
+            let arguments = ["copy", "--transfers=32", &format!(":s3:{BUCKET}/home-0"), &replica];
             expect_success(rclone(&proxy.address).args(arguments));
         })
         .goal("rclone", Metric::Rate, 1.0 / 1.5)
         .run();
 
     write_files(&directory.join("large"), 32, 100 << 20);
-    let [primary, copy] = ["large", "large-copy"].map(|prefix| proxy.url(prefix));
+    let [primary, replica] = ["large", "large-copy"].map(|prefix| proxy.url(prefix));
     fill(&primary, "large");
-    expect_success(mirror(&primary, &copy).arg("init"));
-    let peak = peak_mib(mirror(&primary, &copy).args(["mirror", "run"]));
+    expect_success(mirror(&primary, &replica).arg("init"));
+    let peak = peak_mib(mirror(&primary, &replica).args(["mirror", "run"]));
     println!("\nsync of 32 values of 100 MiB: {peak} MiB of memory, at most 400");
     is_fast && peak <= 400
 }

@@ -16,8 +16,8 @@ pub(crate) fn count_requests(directory: &Path) -> bool {
     let server = Server::leasehold(&directory.join("mirror"), None);
     let proxy = Proxy::start(&server.address);
     let (stack, files) = (directory.join("mirror.toml"), directory.join("mirror-files"));
-    let (primary, copy) = (proxy.url("home"), proxy.url("copy"));
-    fs::write(&stack, format!("store = {{ home = {primary:?}, copies = [{copy:?}] }}")).unwrap();
+    let (primary, replica) = (proxy.url("home"), proxy.url("copy"));
+    fs::write(&stack, format!("store = {{ home = {primary:?}, copies = [{replica:?}] }}")).unwrap();
     let run = |arguments: &[&str]| {
         assert!(programs::succeeds(leasehold(stack.to_str().unwrap()).args(arguments)), "{arguments:?}");
         proxy.take_counts()

@@ -55,7 +55,7 @@ enum MirrorCommand {
     /// Make values in the trash the current ones
     Recover(RecoverArgs),
     /// Add, remove or replace replicas, as the stack file says
-    SetCopies(SetCopiesArgs),
+    SetCopies(SetReplicasArgs),
     /// Copy all values from the replicas to a new store, for a trial or after a loss
     Restore(RestoreArgs),
 }
@@ -167,7 +167,7 @@ replica that is left out keeps its values. Restart all programs with the new fil
 
 Example:
   leasehold mirror set-copies stack.toml --dry-run")]
-struct SetCopiesArgs {
+struct SetReplicasArgs {
     #[command(flatten)]
     file: StackArg,
     /// Print the plan, and write nothing
@@ -245,7 +245,7 @@ pub(crate) async fn run(arguments: MirrorArgs, url: Option<String>) -> Result<u8
         MirrorCommand::Recover(RecoverArgs { stack, ids, since, .. }) => {
             operation::run(RecoverTrash { url: stack.file.or(url)?, ids, since }, stack.json).await
         }
-        MirrorCommand::SetCopies(SetCopiesArgs { file, json, .. }) => {
+        MirrorCommand::SetCopies(SetReplicasArgs { file, json, .. }) => {
             operation::run(SetReplicas { url: file.or(url)? }, json).await
         }
         MirrorCommand::Restore(arguments) => {

@@ -35,15 +35,15 @@ fn mirror_run_does_not_skip_a_failed_inner_mirror() {
 fn mirror_commands_copy_and_compare_all_keys() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| format!("fs:{}?durable=false", directory.path().join(name).display());
-    let (file, primary, copy) = (directory.path().join("stack.toml"), path("home"), path("copy"));
-    fs::write(&file, format!("store = {{ home = {primary:?}, copies = [{copy:?}] }}")).unwrap();
+    let (file, primary, replica) = (directory.path().join("stack.toml"), path("home"), path("copy"));
+    fs::write(&file, format!("store = {{ home = {primary:?}, copies = [{replica:?}] }}")).unwrap();
     let file = file.to_str().unwrap();
     run(&mut leasehold(["init", file])).expect(0);
     let command = |arguments: &[&str]| run(&mut leasehold(["--config", file].iter().chain(arguments)));
 
     // The command waits for the copy before it ends.
     command(&["put", "report", "42 orders"]).expect(0);
-    assert_eq!(run(&mut leasehold(["--store", &copy, "get", "report"])).expect(0).stdout, "42 orders");
+    assert_eq!(run(&mut leasehold(["--store", &replica, "get", "report"])).expect(0).stdout, "42 orders");
     assert!(command(&["mirror", "status"]).expect(0).stdout.ends_with("  never complete\n"));
 
     // A program that writes to home without the mirror.
@@ -57,7 +57,7 @@ fn mirror_commands_copy_and_compare_all_keys() {
 
     // The directory with the home store is lost.
     let new = path("new");
-    run(&mut leasehold(["mirror", "restore", &new, &copy])).expect(0);
+    run(&mut leasehold(["mirror", "restore", &new, &replica])).expect(0);
     assert_eq!(run(&mut leasehold(["--store", &new, "get", "report"])).expect(0).stdout, "43 orders");
 }
 
@@ -97,9 +97,9 @@ impl Site {
     }
 }
 
-fn mirror(primary: &str, copies: &[&str]) -> String {
+fn mirror(primary: &str, replicas: &[&str]) -> String {
     let url = |name: &&str| format!("fs:{name}?durable=false");
-    format!("{{ home = {:?}, copies = {:?} }}", url(&primary), copies.iter().map(url).collect::<Vec<_>>())
+    format!("{{ home = {:?}, copies = {:?} }}", url(&primary), replicas.iter().map(url).collect::<Vec<_>>())
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn every_command_copies_its_writes_before_it_exits() {
 }
 
 #[test]
-fn restore_mistyped_copy_changes_nothing() {
+fn restore_mistyped_replica_changes_nothing() {
     let site = Site::new();
     site.shell("rm -r home");
     site.run("init typo").expect(0);
@@ -131,7 +131,7 @@ fn restore_mistyped_copy_changes_nothing() {
 }
 
 #[test]
-fn restore_incomplete_copy_needs_a_flag() {
+fn restore_incomplete_replica_needs_a_flag() {
     let site = Site::with(&mirror("home", &["c1"]));
     site.run("put a 1").expect(0);
     site.run("init new").expect(0);
@@ -177,7 +177,7 @@ fn older_primary_is_accepted_and_newer_values_are_recovered() {
 }
 
 #[test]
-fn foreign_file_in_primary_makes_the_copy_incomplete() {
+fn foreign_file_in_primary_makes_the_replica_incomplete() {
     let site = Site::new();
     site.shell("mkdir home/photos; touch home/photos/1.jpg");
     for command in ["mirror run --json", "mirror verify --json", "mirror status --json"] {
@@ -199,7 +199,7 @@ fn set_copies_replaces_a_copy() {
     assert!(!site.0.path().join("c3").exists());
     site.run("mirror set-copies").expect(0);
     site.run("put a new").expect(0);
-    assert_eq!(["c1", "c2", "c3"].map(|copy| site.get(copy, "a")), ["old", "new", "new"]);
+    assert_eq!(["c1", "c2", "c3"].map(|replica| site.get(replica, "a")), ["old", "new", "new"]);
 }
 
 #[test]

@@ -36,11 +36,11 @@ async fn content(store: &Store) -> Vec<(String, String)> {
 }
 
 async fn copy_of(store: &Store) -> Store {
-    let [copy] = stores();
+    let [clone] = stores();
     for (key, text) in content(store).await {
-        copy.put(key, text).await.unwrap();
+        clone.put(key, text).await.unwrap();
     }
-    copy
+    clone
 }
 
 /// Returns a copy that cannot be recognised, like an image of a disk.
@@ -87,21 +87,21 @@ async fn open_with_old_copy_is_refused() {
 async fn open_with_clone_contests_the_target_until_adoption() {
     let [decider, target] = &stores();
     open(decider, target).await.unwrap();
-    let copy = &copy_of(decider).await;
-    assert!(Identity::ensure(copy).await.unwrap().is_of_clone());
-    assert!(open(copy, target).await.unwrap().is_contested());
-    assert!(!Gate::open(copy, copy, "own", GateOptions::default()).await.unwrap().is_contested());
+    let clone = &copy_of(decider).await;
+    assert!(Identity::ensure(clone).await.unwrap().is_of_clone());
+    assert!(open(clone, target).await.unwrap().is_contested());
+    assert!(!Gate::open(clone, clone, "own", GateOptions::default()).await.unwrap().is_contested());
     // The clone has made no checkpoint, so the original is not old.
     assert!(open(decider, target).await.unwrap().is_contested());
-    assert_eq!(refusal(open(copy, target).await), Refusal::OldCopy);
-    let replace = || Gate::replace_decider(copy, target, "test", GateOptions::default());
+    assert_eq!(refusal(open(clone, target).await), Refusal::OldCopy);
+    let replace = || Gate::replace_decider(clone, target, "test", GateOptions::default());
     assert_eq!(refusal(replace().await), Refusal::Clone);
 
-    let (adopted, original) = (Identity::adopt(copy).await.unwrap(), Identity::read(decider).await.unwrap());
+    let (adopted, original) = (Identity::adopt(clone).await.unwrap(), Identity::read(decider).await.unwrap());
     assert_eq!((adopted.id(), adopted.is_of_clone()), (original.id(), false));
     assert_ne!(adopted.adoption(), original.adoption());
     replace().await.unwrap();
-    assert!(!open(copy, target).await.unwrap().is_contested());
+    assert!(!open(clone, target).await.unwrap().is_contested());
     assert_eq!(refusal(open(decider, target).await), Refusal::OldCopy);
 }
 
@@ -109,10 +109,10 @@ async fn open_with_clone_contests_the_target_until_adoption() {
 async fn open_with_detached_copy_is_foreign() {
     let [decider, target, own_target] = &stores();
     open(decider, target).await.unwrap();
-    let copy = &copy_of(decider).await;
-    assert!(!Identity::detach(copy).await.unwrap().is_of_clone());
-    assert_eq!(refusal(open(copy, target).await), Refusal::Foreign);
-    open(copy, own_target).await.unwrap();
+    let clone = &copy_of(decider).await;
+    assert!(!Identity::detach(clone).await.unwrap().is_of_clone());
+    assert_eq!(refusal(open(clone, target).await), Refusal::Foreign);
+    open(clone, own_target).await.unwrap();
     open(decider, target).await.unwrap();
 }
 
@@ -140,16 +140,16 @@ async fn twin_that_runs_first_keeps_all_values() {
 async fn identity_without_origin_is_original_at_first_use() {
     let [store] = &stores();
     let id = StoreId::ensure(store).await.unwrap();
-    let copy = &copy_of(store).await;
-    assert!(!Identity::read(copy).await.unwrap().is_of_clone());
-    assert_eq!(content(copy).await.len(), 1);
-    assert_eq!(Identity::ensure(copy).await.unwrap().id(), Some(&id));
+    let clone = &copy_of(store).await;
+    assert!(!Identity::read(clone).await.unwrap().is_of_clone());
+    assert_eq!(content(clone).await.len(), 1);
+    assert_eq!(Identity::ensure(clone).await.unwrap().id(), Some(&id));
 
-    let version = copy.head("_leasehold/origin").await.unwrap().unwrap().version;
+    let version = clone.head("_leasehold/origin").await.unwrap().unwrap().version;
     let records = [("_leasehold/origin", ""), ("_leasehold/origin-version", version.as_str())];
-    assert_eq!(content(copy).await[1..], records.map(|(key, text)| (key.to_owned(), text.to_owned())));
-    assert!(!Identity::read(copy).await.unwrap().is_of_clone());
-    assert!(Identity::read(&copy_of(copy).await).await.unwrap().is_of_clone());
+    assert_eq!(content(clone).await[1..], records.map(|(key, text)| (key.to_owned(), text.to_owned())));
+    assert!(!Identity::read(clone).await.unwrap().is_of_clone());
+    assert!(Identity::read(&copy_of(clone).await).await.unwrap().is_of_clone());
 }
 
 #[tokio::test]

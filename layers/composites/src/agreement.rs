@@ -107,7 +107,7 @@ pub(crate) async fn agree_without_hiding(
 ///
 /// # Cost
 /// One round trip if the combined store exists.
-pub(crate) async fn agree_on_copies(
+pub(crate) async fn agree_on_replicas(
     members: &[Member<'_>],
     settings: &str,
     is_hidden: IsHidden<'_>,

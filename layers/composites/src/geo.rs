@@ -18,7 +18,7 @@ use leasehold_core::{
 };
 
 use crate::{
-    agreement::{Member, Record, agree_on_copies},
+    agreement::{Member, Record, agree_on_replicas},
     anywhere::{AnywhereAdapter, MissingReads, Regions, Replication},
     mirror::{
         LayersAbove, MirrorSettings, MirrorStore, READ_TIMEOUT, ReadSettings, RestorePlan, Scope, connect,
@@ -236,7 +236,7 @@ impl Geo {
         let now = |member: &Member<'_>| member.store.environment().clock.boottime();
         let started: Vec<_> = members.iter().map(now).collect();
         let (reserved, stores) =
-            agree_on_copies(&members, &settings, &is_hidden, &|_| Some(self.read_timeout)).await?;
+            agree_on_replicas(&members, &settings, &is_hidden, &|_| Some(self.read_timeout)).await?;
         let guard = |(store, started)| PatternGuard::wrap(store, self.anywhere.clone(), started);
         self.combine(&stores.into_iter().zip(started).map(guard).collect::<Vec<_>>(), reserved)
     }

@@ -4,8 +4,6 @@ mod activity;
 mod adapter;
 mod circuit_breaker;
 mod contents;
-mod copy;
-mod copy_task;
 mod damage;
 mod due_keys;
 mod evidence;
@@ -25,6 +23,8 @@ mod quorum;
 mod read_order;
 mod read_replica;
 mod references;
+mod replica;
+mod replication_task;
 mod report;
 mod restore;
 mod restore_values;
@@ -45,23 +45,23 @@ use leasehold_core::{
 };
 
 use crate::{
-    agreement::{Member, agree_on_copies},
+    agreement::{Member, agree_on_replicas},
     reserved_attributes::ReservedAttributes,
     reserved_keys::ReservedKeys,
 };
 use adapter::MirrorAdapter;
-use copy::Replica;
-use copy_task::CopyTask;
 use read_order::ReadOrder;
+use replica::Replica;
+use replication_task::ReplicationTask;
 
 pub(crate) use circuit_breaker::CircuitBreaker;
-pub(crate) use copy::Scope;
 pub(crate) use due_keys::DueKeys;
 pub use kept::KeptCopy;
 pub(crate) use layers_above::LayersAbove;
 pub use members::CopiesPlan;
 pub use options::MirrorOptions;
 pub use pass::MirrorStats;
+pub(crate) use replica::Scope;
 pub use restore::RestorePlan;
 pub use restore_values::RestoreStats;
 pub(crate) use source_mark::is_copy_or_tombstone;
@@ -262,7 +262,7 @@ impl Mirror {
     pub async fn open(self) -> Result<MirrorStore> {
         let timeout = |index| (index > 0 || self.failover_reads).then_some(self.read_timeout);
         let (reserved, stores) =
-            agree_on_copies(&self.members()?, SETTINGS, &|index, _| index > 0, &timeout).await?;
+            agree_on_replicas(&self.members()?, SETTINGS, &|index, _| index > 0, &timeout).await?;
         let (mut scope, quorum) = (self.scope(reserved), self.quorum.unwrap_or(self.replicas.len()));
         if (1..self.replicas.len()).contains(&quorum) {
             scope.peers = stores[1..].to_vec();
@@ -341,7 +341,7 @@ pub(crate) fn connect(
     let attributes = ReservedAttributes::new(&scope.reserved);
     let replica = |store: &&Store| Arc::new(Replica::new(primary, store, scope.clone()));
     let replicas: Vec<_> = replicas.iter().map(replica).collect();
-    let tasks: Arc<[_]> = replicas.iter().cloned().map(CopyTask::new).collect();
+    let tasks: Arc<[_]> = replicas.iter().cloned().map(ReplicationTask::new).collect();
     let reads = settings.reads.map(|ReadSettings { nearest, timeout }| {
         Arc::new(ReadOrder {
             primary: primary.adapter().clone(),

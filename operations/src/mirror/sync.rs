@@ -113,7 +113,7 @@ pub async fn confirm_writes(cx: &Context, url: &str, unchanged: u64) -> Result<(
     check_still_in_use(url).await?;
     let stack = Stack::from_url(url)?;
     // A failed run can have stored a value only in the primary, where this run has compared it.
-    if unchanged == 0 || !inner_first(&stack).into_iter().any(Stack::waits_for_copies) {
+    if unchanged == 0 || !inner_first(&stack).into_iter().any(Stack::waits_for_replicas) {
         return Ok(());
     }
     sync_mirrors(cx, &stack)

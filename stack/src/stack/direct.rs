@@ -26,7 +26,7 @@ impl Stack {
     pub fn without_caches(mut self) -> Self {
         self.change_all(&|stack| {
             stack.layers.retain(|(_, layer)| !matches!(layer, LayerSettings::Cache(_)));
-            if let Source::Copied(source) = &mut stack.source {
+            if let Source::Replicated(source) = &mut stack.source {
                 source.disable_failover();
             }
         });
@@ -38,7 +38,7 @@ impl Stack {
     #[must_use]
     pub fn without_replica_reads(mut self) -> Self {
         self.change_all(&|stack| {
-            if let Source::Copied(source) = &mut stack.source {
+            if let Source::Replicated(source) = &mut stack.source {
                 source.reads_primaries = true;
             }
         });

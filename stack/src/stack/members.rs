@@ -43,7 +43,7 @@ impl Stack {
             Source::Route(entries) => entries[index].patterns.join(", "),
             Source::Tiered(_) => ["hot", "cold"][index].to_owned(),
             Source::Migration(_) => ["old", "new"][index].to_owned(),
-            Source::Copied(source) => source.members[index].0.clone(),
+            Source::Replicated(source) => source.members[index].0.clone(),
             Source::Partitioned(_) => format!("store {}", index + 1),
         };
         self.source.members().into_iter().enumerate().map(|(index, stack)| (role(index), stack)).collect()
@@ -57,16 +57,16 @@ impl Stack {
             Source::Route(_) => Kind::Route,
             Source::Tiered(_) => Kind::Tiered,
             Source::Migration(_) => Kind::Migration,
-            Source::Copied(source) if source.has_regions() => Kind::Regions,
-            Source::Copied(_) => Kind::Mirror,
+            Source::Replicated(source) if source.has_regions() => Kind::Regions,
+            Source::Replicated(_) => Kind::Mirror,
             Source::Partitioned(_) => Kind::Partitions,
         })
     }
 
     /// Returns `true` if this stack is a mirror with the setting `wait-for-copies`.
     #[doc(hidden)]
-    pub fn waits_for_copies(&self) -> bool {
-        matches!(&self.source, Source::Copied(source) if source.waits_for_copies())
+    pub fn waits_for_replicas(&self) -> bool {
+        matches!(&self.source, Source::Replicated(source) if source.waits_for_replicas())
     }
 
     /// Returns this stack with `member` in place of its combined store, below the same layers.
@@ -173,7 +173,7 @@ pub(super) async fn open_members(
 async fn try_to_open(stack: &Stack, built: Vec<BuiltStack<'_>>) -> Vec<Result<OpenStack>> {
     let mut attempts = Vec::from_iter(built.into_iter().map(|it| maybe_done(it.open(IfMissing::Fail))));
     let mut may_fail = vec![false; attempts.len()];
-    if let Source::Copied(source) = &stack.source {
+    if let Source::Replicated(source) = &stack.source {
         select(join_all(&mut attempts), SystemClock.sleep(source.read_timeout())).await;
         let opened = Vec::from_iter(attempts.iter().filter_map(|attempt| match attempt {
             MaybeDone::Done(Ok(opened)) => Some(opened.store.clone()),
@@ -209,7 +209,7 @@ fn is_old(stack: &Stack, index: usize) -> bool {
 async fn find_known(stack: &Stack, attempts: &mut [Result<OpenStack>]) -> Result<Vec<bool>> {
     // A silent replica or region must not delay the start.
     let opened = Vec::from_iter(attempts.iter().flatten().map(|opened| opened.store.clone()));
-    if matches!(stack.source, Source::Copied(_)) && has_member(opened).await {
+    if matches!(stack.source, Source::Replicated(_)) && has_member(opened).await {
         return Ok(vec![true; attempts.len()]);
     }
     let mut may_exist = false;
@@ -285,7 +285,7 @@ fn deferred(member: &Stack, stack: &Stack, role: &str) -> Store {
 }
 
 fn reads_copies(stack: &Stack) -> bool {
-    matches!(&stack.source, Source::Copied(source) if source.reads_copies())
+    matches!(&stack.source, Source::Replicated(source) if source.reads_copies())
         || stack.source.members().into_iter().any(reads_copies)
 }
 

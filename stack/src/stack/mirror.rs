@@ -59,10 +59,10 @@ impl Stack {
     /// nor `regions`, or another number of underlying stores.
     pub fn copied_stores(&self, stores: &[Store]) -> Result<CopiedStores> {
         match &self.source {
-            Source::Copied(source) if source.members.len() == stores.len() => {
+            Source::Replicated(source) if source.members.len() == stores.len() => {
                 Ok(self.declare_layers(source.configure(stores)?))
             }
-            Source::Copied(_) => {
+            Source::Replicated(_) => {
                 Err(Error::invalid_input("the stack has another number of underlying stores; open each one"))
             }
             _ => Err(Error::invalid_input(
@@ -129,7 +129,7 @@ impl Stack {
 /// of a store.
 pub async fn merge_regions(stack: &Stack) -> Result<()> {
     for stack in stack.with_descendants() {
-        if matches!(&stack.source, Source::Copied(source) if source.writes_anywhere())
+        if matches!(&stack.source, Source::Replicated(source) if source.writes_anywhere())
             && let Some(regions) = stack.open_as_member().await?.mirrors.pop()
             && regions.merge_regions().await?.failed > 0
         {
@@ -161,7 +161,7 @@ pub(super) struct MirrorSettings {
     primary: String,
     /// The stores that follow it.
     #[serde(rename = "copies")]
-    copies: Vec<String>,
+    replicas: Vec<String>,
     /// The number of replicas for which a write waits, or `true` for all. The default is `false`.
     wait_for_copies: Option<AllOrCount>,
     /// Whether reads use a replica while the primary fails. The default is `false`.
@@ -207,7 +207,7 @@ struct RegionSettings {
 
 /// Stores that are copied to each other.
 #[derive(Clone, Debug)]
-pub(super) struct CopiedSource {
+pub(super) struct ReplicatedSource {
     /// Each store with its role.
     pub(super) members: Vec<(String, Stack)>,
     kind: Kind,
@@ -226,24 +226,24 @@ enum Kind {
 }
 
 impl MirrorSettings {
-    pub(super) fn check(self, place: Place<'_>) -> Result<CopiedSource> {
-        if self.copies.is_empty() {
+    pub(super) fn check(self, place: Place<'_>) -> Result<ReplicatedSource> {
+        if self.replicas.is_empty() {
             return Err(Error::invalid_input(
                 "copies has at least one URL; for a single store, write its URL",
             ));
         }
         let mut members = vec![("home".to_owned(), member(&self.primary, place)?)];
-        for (index, url) in self.copies.iter().enumerate() {
+        for (index, url) in self.replicas.iter().enumerate() {
             members.push((format!("copy {}", index + 1), member(url, place)?));
         }
         let wait_for_copies = match self.wait_for_copies {
             None | Some(AllOrCount::All(false)) => 0,
-            Some(AllOrCount::All(true)) => self.copies.len(),
+            Some(AllOrCount::All(true)) => self.replicas.len(),
             Some(AllOrCount::Count(count)) => count,
         };
         let Self { failover_reads, read_timeout, .. } = self;
         let read_timeout = read_timeout.map(|DurationText(time)| time);
-        Ok(CopiedSource {
+        Ok(ReplicatedSource {
             members,
             kind: Kind::Mirror { wait_for_copies, failover_reads },
             read_timeout,
@@ -253,7 +253,7 @@ impl MirrorSettings {
 }
 
 impl GeoSettings {
-    pub(super) fn check(mut self, place: Place<'_>) -> Result<CopiedSource> {
+    pub(super) fn check(mut self, place: Place<'_>) -> Result<ReplicatedSource> {
         let anywhere = self.write_anywhere.map_or_else(Vec::new, Patterns::into_vec);
         for pattern in &anywhere {
             KeyPattern::new(pattern)?;
@@ -286,7 +286,7 @@ impl GeoSettings {
         }
         let read_timeout = self.read_timeout.map(|DurationText(time)| time);
         let Self { region, read_missing_from, .. } = self;
-        Ok(CopiedSource {
+        Ok(ReplicatedSource {
             members,
             kind: Kind::Geo { region, patterns, anywhere, read_missing_from },
             read_timeout,
@@ -295,7 +295,7 @@ impl GeoSettings {
     }
 }
 
-impl CopiedSource {
+impl ReplicatedSource {
     pub(super) fn is_mirror(&self) -> bool {
         matches!(self.kind, Kind::Mirror { .. })
     }
@@ -311,7 +311,7 @@ impl CopiedSource {
     }
 
     /// Returns `true` if a write returns only after some or all replicas have it.
-    pub(super) fn waits_for_copies(&self) -> bool {
+    pub(super) fn waits_for_replicas(&self) -> bool {
         matches!(self.kind, Kind::Mirror { wait_for_copies: 1.., .. })
     }
 

@@ -166,7 +166,7 @@ async fn open_source(
         // The other stores of these come and go.
         Source::Route(_) | Source::Migration(_) => members.last(),
         // Another region can be far away, or down.
-        Source::Copied(source) => members.get(source.own_index()),
+        Source::Replicated(source) => members.get(source.own_index()),
         _ => members.first(),
     };
     let holder = holder.map(|(_, member)| member.store.clone());
@@ -210,7 +210,7 @@ async fn combine_members(
             let migration = Migration::new(stores[0].clone(), stores[1].clone()).open().await?;
             combine("migration", migration.store().clone(), members)
         }
-        Source::Copied(source) => {
+        Source::Replicated(source) => {
             let mirror = stack.copied_stores(&stores)?.with_parts_of(&members).open().await?;
             let store = match source.is_mirror() {
                 true => mirror.store().clone().with_moments_of(&stores[0]),
@@ -243,7 +243,7 @@ fn parts(source: &Source, members: &[(String, OpenStack)]) -> Vec<Store> {
             .flat_map(|(_, member)| member.parts.iter().chain([&member.store]))
             .cloned()
             .collect(),
-        Source::Tiered(_) | Source::Copied(_) => members[0].1.parts.clone(),
+        Source::Tiered(_) | Source::Replicated(_) => members[0].1.parts.clone(),
         Source::Url(_) | Source::Migration(_) => Vec::new(),
     }
 }

@@ -42,7 +42,7 @@ impl Stack {
     /// Refuses to move a key with siblings. Its deletion would remove that of the own region.
     async fn refuse_moved_conflicts(&self, change: &RouteChange) -> Result<()> {
         for stack in self.with_descendants() {
-            if matches!(&stack.source, Source::Copied(source) if source.writes_anywhere())
+            if matches!(&stack.source, Source::Replicated(source) if source.writes_anywhere())
                 && let Some(regions) = stack.clone().without_writes().open_as_member().await?.mirrors.pop()
             {
                 let (prefix, mut conflicts) = (stack.key_prefix(), regions.conflicts(""));

@@ -10,7 +10,7 @@ use super::{
     Place, Stack,
     build::MIN_DISK_SIZE,
     error::{at_line, line_number},
-    mirror::{CopiedSource, GeoSettings, MirrorSettings},
+    mirror::{GeoSettings, MirrorSettings, ReplicatedSource},
     settings::{DurationText, SizeText},
 };
 
@@ -29,7 +29,7 @@ pub(super) enum Source {
     /// A store, and the one that replaces it.
     Migration(Box<[Stack; 2]>),
     /// Stores that are copied to each other.
-    Copied(Box<CopiedSource>),
+    Replicated(Box<ReplicatedSource>),
     /// Stores that each have some of the partitions.
     Partitioned(PartitionedSource),
 }
@@ -43,7 +43,7 @@ impl Source {
             Self::Tiered(tiered) => vec![&tiered.hot, &tiered.cold],
             Self::Migration(stores) => stores.iter().collect(),
             Self::Partitioned(source) => source.stacks.iter().collect(),
-            Self::Copied(source) => source.members.iter().map(|(_, stack)| stack).collect(),
+            Self::Replicated(source) => source.members.iter().map(|(_, stack)| stack).collect(),
         }
     }
 
@@ -54,7 +54,7 @@ impl Source {
             Self::Tiered(tiered) => vec![&mut tiered.hot, &mut tiered.cold],
             Self::Migration(stores) => stores.iter_mut().collect(),
             Self::Partitioned(source) => source.stacks.iter_mut().collect(),
-            Self::Copied(source) => source.members.iter_mut().map(|(_, stack)| stack).collect(),
+            Self::Replicated(source) => source.members.iter_mut().map(|(_, stack)| stack).collect(),
         }
     }
 }
@@ -205,9 +205,9 @@ impl SourceSettings {
     ///
     /// The setting is at `line` of `text`, which is in `place`.
     pub(super) fn check(self, text: &str, line: usize, place: Place<'_>) -> Result<Source> {
-        let copied = |source: Result<CopiedSource>| {
+        let copied = |source: Result<ReplicatedSource>| {
             let source = source.map_err(|error| at_line(line, error.message().into()))?;
-            Ok(Source::Copied(Box::new(source)))
+            Ok(Source::Replicated(Box::new(source)))
         };
         let entries = match self {
             Self::Mirror(settings) => return copied(settings.check(place)),

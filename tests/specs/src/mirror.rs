@@ -57,7 +57,7 @@ struct Write {
 struct State {
     /// Whether the key exists, for each state of the primary.
     primary: Vec<bool>,
-    copy: Option<Copied>,
+    replica: Option<Copied>,
     last_version: u8,
     copiers: [Copier; 2],
     /// The newest state of the primary that the replica has shown.
@@ -93,7 +93,7 @@ impl State {
 
     /// Returns the state of the primary that the replica shows. A missing replica shows the start.
     fn shown(&self) -> Moment {
-        self.copy.map_or(1, |copy| copy.moment)
+        self.replica.map_or(1, |replica| replica.moment)
     }
 }
 
@@ -101,12 +101,12 @@ impl MirrorModel {
     /// Performs a write to the replica. Returns `false` if it conflicts.
     fn write_copy(&self, state: &mut State, write: Write) -> bool {
         let is_unconditional = self.mutation == Mutation::Unconditional;
-        if state.copy.map(|copy| copy.version) != write.expected && !is_unconditional {
+        if state.replica.map(|replica| replica.version) != write.expected && !is_unconditional {
             return false;
         }
         state.last_version += 1;
         let is_tombstone = !state.exists(write.moment);
-        state.copy = (!is_tombstone || self.mutation != Mutation::Delete).then_some(Copied {
+        state.replica = (!is_tombstone || self.mutation != Mutation::Delete).then_some(Copied {
             version: state.last_version,
             moment: write.moment,
             is_tombstone,
@@ -118,14 +118,16 @@ impl MirrorModel {
     }
 
     /// Decides about a replica after both stores were read.
-    fn decide(&self, state: &State, conflicts: u8, copy: Option<Copied>, moment: Moment) -> Copier {
-        let is_current = match copy {
-            Some(copy) if !copy.is_tombstone => copy.moment == moment,
+    fn decide(&self, state: &State, conflicts: u8, replica: Option<Copied>, moment: Moment) -> Copier {
+        let is_current = match replica {
+            Some(replica) if !replica.is_tombstone => replica.moment == moment,
             _ => !state.exists(moment) && self.mutation == Mutation::NoNewTombstone,
         };
         match is_current {
             true => Copier::Idle,
-            false => Copier::Write(conflicts, Write { expected: copy.map(|copy| copy.version), moment }),
+            false => {
+                Copier::Write(conflicts, Write { expected: replica.map(|replica| replica.version), moment })
+            }
         }
     }
 
@@ -135,9 +137,9 @@ impl MirrorModel {
             Copier::Start(conflicts) if self.mutation == Mutation::PrimaryFirst => {
                 Copier::PrimaryRead(conflicts, state.now())
             }
-            Copier::Start(conflicts) => Copier::CopyRead(conflicts, state.copy),
-            Copier::CopyRead(conflicts, copy) => self.decide(state, conflicts, copy, state.now()),
-            Copier::PrimaryRead(conflicts, moment) => self.decide(state, conflicts, state.copy, moment),
+            Copier::Start(conflicts) => Copier::CopyRead(conflicts, state.replica),
+            Copier::CopyRead(conflicts, replica) => self.decide(state, conflicts, replica, state.now()),
+            Copier::PrimaryRead(conflicts, moment) => self.decide(state, conflicts, state.replica, moment),
             Copier::Write(conflicts, write) => match self.write_copy(state, write) {
                 false if conflicts == 0 && self.mutation != Mutation::EndAfterConflict => Copier::Start(1),
                 _ => Copier::Idle,
@@ -154,7 +156,7 @@ impl Model for MirrorModel {
     fn init_states(&self) -> Vec<State> {
         vec![State {
             primary: vec![false],
-            copy: None,
+            replica: None,
             last_version: 0,
             copiers: [Copier::Idle; 2],
             newest: 1,

@@ -32,7 +32,7 @@ struct State {
     primary: Option<Value>,
     /// The state of the primary in a backup, if one was made.
     backup: Option<Option<Value>>,
-    copy: Option<Value>,
+    replica: Option<Value>,
     kept: Vec<Write>,
     last_write: Write,
     /// Whether the last write has stored a value, and that value has reached the replica.
@@ -62,7 +62,7 @@ struct RollbackModel(Mutation);
 
 impl RollbackModel {
     fn copy(&self, state: &mut State, has_proof: bool) {
-        if let Some(replaced) = state.copy {
+        if let Some(replaced) = state.replica {
             let is_superseded = match state.primary {
                 Some(primary) if primary.write == replaced.write => true,
                 Some(primary) => {
@@ -74,8 +74,8 @@ impl RollbackModel {
                 state.kept.push(replaced.write);
             }
         }
-        state.copy = state.primary;
-        state.is_protected |= state.copy.is_some_and(|copy| copy.write == state.last_write);
+        state.replica = state.primary;
+        state.is_protected |= state.replica.is_some_and(|replica| replica.write == state.last_write);
     }
 }
 
@@ -130,7 +130,7 @@ impl Model for RollbackModel {
             let has_it = |value: Option<Value>| value.is_some_and(|value| value.write == state.last_write);
             !state.is_protected
                 || has_it(state.primary)
-                || has_it(state.copy)
+                || has_it(state.replica)
                 || state.kept.contains(&state.last_write)
         })]
     }

@@ -23,7 +23,7 @@ async fn open_tiered(hot: Store, cold: Store) -> TieredStore {
 
 /// Checks that a pass brings the copies up to date, before and after further writes.
 async fn continue_mirror(mirror: &MirrorStore) {
-    assert!(mirror.status().await.iter().all(|copy| copy.last_pass.is_some()));
+    assert!(mirror.status().await.iter().all(|replica| replica.last_pass.is_some()));
     assert_eq!(mirror.run().await.unwrap().failed, 0);
     assert_content(mirror.store()).await;
     assert_eq!(mirror.verify_contents().await.unwrap().different, 0);
@@ -83,10 +83,11 @@ async fn region_catches_up() {
 #[tokio::test]
 async fn mirror_with_a_tiered_copy_continues() {
     let sample = Sample::unpack("bc13b7e/nested");
-    let copy = open_tiered(sample.database("hot").await, sample.directory("cold").await).await;
-    let mirror = Mirror::new(sample.database("home").await).copy(copy.store().clone()).open().await.unwrap();
+    let replica = open_tiered(sample.database("hot").await, sample.directory("cold").await).await;
+    let mirror =
+        Mirror::new(sample.database("home").await).copy(replica.store().clone()).open().await.unwrap();
     assert_eq!(mirror.verify_contents().await.unwrap().different, 0);
-    assert_eq!(copy.run().await.unwrap().failed, 0);
+    assert_eq!(replica.run().await.unwrap().failed, 0);
     continue_mirror(&mirror).await;
 }
 

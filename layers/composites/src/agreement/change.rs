@@ -132,7 +132,7 @@ impl MemberChange {
             let mut record = record.in_format_of(&anchor);
             record.changing.clone_from(&anchor.changing);
             record.clone_id = Some(clone_id.clone());
-            record.copies = (member.role == Role::Primary).then(|| members.len() - 1);
+            record.replicas = (member.role == Role::Primary).then(|| members.len() - 1);
             update(member.store, |_| Some(record.clone())).await?;
         }
         for member in members {

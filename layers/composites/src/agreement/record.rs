@@ -56,7 +56,7 @@ pub(crate) struct Record {
     pub(super) next_clone_id: Option<String>,
     /// The number of replicas of a primary. `None` until they are changed.
     #[serde(rename = "copies", default, skip_serializing_if = "Option::is_none")]
-    pub(crate) copies: Option<usize>,
+    pub(crate) replicas: Option<usize>,
 }
 
 impl Record {
@@ -72,7 +72,7 @@ impl Record {
             depth: None,
             clone_id: None,
             next_clone_id: None,
-            copies: None,
+            replicas: None,
         }
     }
 

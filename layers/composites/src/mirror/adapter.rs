@@ -14,8 +14,8 @@ use leasehold_core::{
 };
 
 use super::{
-    copy_task::CopyTask, own_write::OwnWrite, quorum::copy_to_quorum, read_order::ReadOrder,
-    read_replica::ReadRequest, write_once::is_write_once,
+    own_write::OwnWrite, quorum::copy_to_quorum, read_order::ReadOrder, read_replica::ReadRequest,
+    replication_task::ReplicationTask, write_once::is_write_once,
 };
 use crate::{
     pass::MAX_CONCURRENT_KEYS,
@@ -25,7 +25,7 @@ use crate::{
 
 pub(crate) struct MirrorAdapter {
     pub(super) primary: Arc<dyn StorageAdapter>,
-    pub(super) replicas: Arc<[CopyTask]>,
+    pub(super) replicas: Arc<[ReplicationTask]>,
     pub(super) reserved: ReservedKeys,
     pub(super) attributes: ReservedAttributes,
     /// The order in which reads ask the primary and the replicas. `None` if they ask only the
@@ -42,7 +42,7 @@ pub(crate) struct MirrorAdapter {
 /// future of the write.
 struct WrittenKeys<'a> {
     keys: &'a [(Key, OwnWrite)],
-    replicas: &'a [CopyTask],
+    replicas: &'a [ReplicationTask],
     /// Whether the primary has acknowledged the writes of all keys.
     is_acknowledged: bool,
 }
@@ -91,7 +91,7 @@ impl MirrorAdapter {
     /// The caller would take the unknown outcome for an outage, and wait for its end.
     async fn check_may_write(&self) -> Result<()> {
         let mut spare = self.replicas.len() - self.quorum;
-        for CopyTask { replica, .. } in self.replicas.iter().filter(|_| self.quorum > 0) {
+        for ReplicationTask { replica, .. } in self.replicas.iter().filter(|_| self.quorum > 0) {
             if let Err(refusal) = Box::pin(replica.gate.check_is_not_refused(&replica.link)).await {
                 spare = spare.checked_sub(1).ok_or(refusal)?;
             }
@@ -147,7 +147,7 @@ impl MirrorAdapter {
     }
 
     /// Tries once to copy the keys that are due in one replica.
-    async fn flush_replica(&self, task @ CopyTask { replica, .. }: &CopyTask) {
+    async fn flush_replica(&self, task @ ReplicationTask { replica, .. }: &ReplicationTask) {
         let keys = stream::iter(if task.catch_up().await { Vec::new() } else { replica.due.untried() });
         let keys = keys.map(async |(key, own_write)| {
             let is_copied = replica.copy_key(&key, own_write).await.is_ok();
@@ -296,7 +296,7 @@ impl StorageAdapter for MirrorAdapter {
         }
         // A sync would take the deletes that this process has forgotten for lost values.
         if operations.iter().any(|operation| matches!(operation, Operation::Delete(..))) {
-            for CopyTask { replica, .. } in self.replicas.iter() {
+            for ReplicationTask { replica, .. } in self.replicas.iter() {
                 replica.due.wait_for_capacity(keys.len(), &*self.environment.clock).await;
             }
         }

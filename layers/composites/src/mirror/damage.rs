@@ -9,8 +9,8 @@ use leasehold_core::{
 };
 
 use super::{
-    copy::{CopyRules, Replica},
     own_write::is_sequence,
+    replica::{CopyRules, Replica},
 };
 use crate::same_value::{has_same_content, starts_with};
 

@@ -221,10 +221,10 @@ impl DueKeys {
     ///
     /// Puts do not wait, and can take each free place. So it also ends after twice as many copies.
     pub(super) async fn wait_for_capacity(&self, count: usize, clock: &dyn Clock) {
-        let enough_copies = self.state.lock().copies + 2 * count as u64;
+        let enough_replicas = self.state.lock().copies + 2 * count as u64;
         let is_full = || {
             let state = self.state.lock();
-            state.keys.len() + count.min(MAX_KEYS) > MAX_KEYS && state.copies < enough_copies
+            state.keys.len() + count.min(MAX_KEYS) > MAX_KEYS && state.copies < enough_replicas
         };
         let has_capacity = async {
             loop {

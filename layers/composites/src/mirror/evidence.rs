@@ -8,7 +8,7 @@ use leasehold_core::{
 use leasehold_formats::{log::BLOCKS, snapshots};
 
 use super::{
-    copy::{CopyRules, Replica},
+    replica::{CopyRules, Replica},
     source_mark::Stored,
 };
 use crate::{

@@ -19,7 +19,7 @@ use leasehold_formats::{
     snapshots::{CATALOG, FOLDER},
 };
 
-use super::copy::{Copied, CopyRules, Replaced, Replica};
+use super::replica::{Copied, CopyRules, Replaced, Replica};
 use crate::pass::copy_all;
 
 /// The place of a key in the order. A manifest is the root of a partition, or a catalog.

@@ -8,8 +8,8 @@ use leasehold_core::{
 
 use super::{
     Mirror, MirrorStore, SETTINGS,
-    copy::Replica,
     link::Link,
+    replica::Replica,
     restore::{RestorePlan, active_record},
     source_mark::is_copy_or_tombstone,
 };
@@ -41,7 +41,7 @@ impl Mirror {
     /// The error of the store.
     #[doc(hidden)]
     pub async fn recorded_replicas(primary: &Store) -> Result<Option<usize>> {
-        Ok(active_record(primary).await?.and_then(|record| record.copies))
+        Ok(active_record(primary).await?.and_then(|record| record.replicas))
     }
 
     /// Copies all values from the replicas to the primary, and opens the mirror.
@@ -237,7 +237,7 @@ mod tests {
     fn record_with_copies_matches_the_sample() {
         let sample = include_str!("../../../../tests/samples/0.1.1/composite-copies.json").trim_end();
         let record: Record = Json::from_bytes(sample.as_bytes()).unwrap();
-        assert_eq!(record.copies, Some(2));
+        assert_eq!(record.replicas, Some(2));
         assert_eq!(Json(record).to_bytes().unwrap(), sample);
     }
 }

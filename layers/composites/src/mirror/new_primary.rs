@@ -33,8 +33,13 @@ impl NewPrimary {
                 if earlier.is_none() {
                     check_is_empty(primary, composite).await?;
                 }
-                let copies = sources.fingerprints().await?;
-                Started { format: FORMAT, composite: composite.to_owned(), copies, is_filled: false }
+                let replicas = sources.fingerprints().await?;
+                Started {
+                    format: FORMAT,
+                    composite: composite.to_owned(),
+                    copies: replicas,
+                    is_filled: false,
+                }
             }
         };
         Ok(Self { sources, started })

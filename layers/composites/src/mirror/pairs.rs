@@ -10,7 +10,7 @@ use leasehold_core::{
     BoxStream, Entry, Key, ListOptions, Metadata, OmittedNames, Prefix, Result, pair_lists,
 };
 
-use super::{copy::Replica, manifest::Order};
+use super::{manifest::Order, replica::Replica};
 use crate::{merge_lists::merge_lists, pass::visit_at_a_time, reserved_keys::FOLDER};
 
 /// The number of keys that are in memory at the same time. Each batch is one part of the index.

@@ -17,12 +17,12 @@ use leasehold_core::{
 use parking_lot::Mutex;
 
 use super::{
-    copy::{Copied, CopyRules, Replica},
     index::{Index, fingerprint, seconds},
     options::MirrorOptions,
     pairs::{Pair, visit_pairs},
     primary_clock::PrimaryClock,
     references::may_be_final,
+    replica::{Copied, CopyRules, Replica},
     report::PassReport,
     source_mark::{Stored, absent_at, found_tombstone, with_absent_at},
 };

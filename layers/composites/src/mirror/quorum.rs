@@ -3,7 +3,7 @@
 use futures_util::{FutureExt, future::select_all};
 use leasehold_core::{Error, Key};
 
-use super::{copy::Replica, copy_task::CopyTask, own_write::OwnWrite};
+use super::{own_write::OwnWrite, replica::Replica, replication_task::ReplicationTask};
 
 /// Waits until `quorum` of the replicas have `key`. The others receive it in the background.
 ///
@@ -11,12 +11,12 @@ use super::{copy::Replica, copy_task::CopyTask, own_write::OwnWrite};
 /// Returns the replica whose failure has made that impossible, and its error. The caller must then
 /// keep the key due.
 pub(super) async fn copy_to_quorum<'a>(
-    tasks: &'a [CopyTask],
+    tasks: &'a [ReplicationTask],
     quorum: usize,
     key: &Key,
     own_write: impl Fn(&Replica) -> Option<OwnWrite>,
 ) -> Result<(), (&'a Replica, Error)> {
-    let start = |task: &'a CopyTask| {
+    let start = |task: &'a ReplicationTask| {
         let (replica, key, write) = (task.replica.clone(), key.clone(), own_write(&task.replica));
         (task, async move { replica.copy_key(&key, write).await }.boxed())
     };

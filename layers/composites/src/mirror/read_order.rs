@@ -12,7 +12,10 @@ use leasehold_core::{
     ListOptions, Object, Precondition, Result, StorageAdapter, Version, safety::InternalFolder,
 };
 
-use super::{circuit_breaker::CircuitBreaker, copy::Replica, copy_task::CopyTask, read_replica::ReadRequest};
+use super::{
+    circuit_breaker::CircuitBreaker, read_replica::ReadRequest, replica::Replica,
+    replication_task::ReplicationTask,
+};
 
 /// The longest time for which a call of the primary waits for the version of the nearest copy.
 const COPY_WAIT: Duration = Duration::from_millis(100);
@@ -23,7 +26,7 @@ pub(super) struct ReadOrder {
     pub(super) primary: Arc<dyn StorageAdapter>,
     pub(super) primary_breaker: CircuitBreaker,
     /// The replicas to ask if the primary fails.
-    pub(super) replicas: Arc<[CopyTask]>,
+    pub(super) replicas: Arc<[ReplicationTask]>,
     /// The index of a replica that is asked before the primary, because it is nearer.
     pub(super) nearest: Option<usize>,
     /// The time within which a store must respond.
@@ -58,8 +61,8 @@ impl ReadOrder {
     ///
     /// Otherwise a loop of `get` and `compare_and_swap` would fail until the next sync.
     pub(super) async fn read_latest(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
-        let (result, copy) = join(self.primary.get(key, options), self.nearest_copy(key)).await;
-        if let (Ok(primary), Some((nearest, copied))) = (&result, copy)
+        let (result, replica) = join(self.primary.get(key, options), self.nearest_replica(key)).await;
+        if let (Ok(primary), Some((nearest, copied))) = (&result, replica)
             && !matches!(primary, GetResult::NotModified)
             && condition_of(primary) != copied
         {
@@ -70,7 +73,7 @@ impl ReadOrder {
 
     /// Updates the nearest copy if it meets a condition that has failed in the primary.
     pub(super) async fn refresh_after_conflict(&self, key: &Key, failed: &Precondition) {
-        if let Some((nearest, _)) = self.nearest_copy(key).await.filter(|(_, copied)| copied == failed) {
+        if let Some((nearest, _)) = self.nearest_replica(key).await.filter(|(_, copied)| copied == failed) {
             nearest.copy_soon(key, None);
         }
     }
@@ -78,11 +81,11 @@ impl ReadOrder {
     /// Returns the nearest replica, and the condition that its copy of `key` meets.
     ///
     /// Returns `None` if it has no copy or is slow, and for the records of Leasehold.
-    async fn nearest_copy(&self, key: &Key) -> Option<(&CopyTask, Precondition)> {
+    async fn nearest_replica(&self, key: &Key) -> Option<(&ReplicationTask, Precondition)> {
         let nearest = Some(&self.replicas[self.nearest?]).filter(|_| InternalFolder::of(key).is_none())?;
-        let copy = Box::pin(nearest.replica.read(key, &ReadRequest::Head));
-        match select(copy, self.environment.clock.sleep(COPY_WAIT)).await {
-            Either::Left((Ok(Some(copy)), _)) => Some((nearest, condition_of(&copy))),
+        let replica = Box::pin(nearest.replica.read(key, &ReadRequest::Head));
+        match select(replica, self.environment.clock.sleep(COPY_WAIT)).await {
+            Either::Left((Ok(Some(replica)), _)) => Some((nearest, condition_of(&replica))),
             _ => None,
         }
     }
@@ -121,7 +124,7 @@ impl ReadOrder {
     /// Reads from the first replica that has the key, or that certainly had all keys of the
     /// primary.
     async fn read_replicas(&self, key: &Key, request: &ReadRequest) -> Option<GetResult> {
-        for CopyTask { replica, .. } in self.replicas.iter() {
+        for ReplicationTask { replica, .. } in self.replicas.iter() {
             let read = async {
                 match replica.read(key, request).await? {
                     None if replica.is_complete().await? => Ok(Some(GetResult::NotFound)),
@@ -176,7 +179,7 @@ impl ReadOrder {
     }
 
     async fn next_complete_replica(&self, start: usize) -> Option<usize> {
-        for (index, CopyTask { replica, .. }) in self.replicas.iter().enumerate().skip(start) {
+        for (index, ReplicationTask { replica, .. }) in self.replicas.iter().enumerate().skip(start) {
             if let Ok(true) = self.attempt(&replica.breaker, Box::pin(replica.is_complete())).await {
                 return Some(index);
             }
@@ -280,7 +283,7 @@ impl RestOfBody {
             let index = self.next_store;
             self.next_store += 1;
             let result = match self.order.replicas.get(index) {
-                Some(CopyTask { replica, .. }) => {
+                Some(ReplicationTask { replica, .. }) => {
                     self.order.attempt(&replica.breaker, Box::pin(replica.read(&self.key, &request))).await
                 }
                 None => {

@@ -25,8 +25,8 @@ use serde::de::DeserializeOwned;
 use tokio::sync::OnceCell;
 
 use super::{
-    copy::Replica,
     damage::{unless_damaged, unless_unreadable},
+    replica::Replica,
 };
 
 /// The names of the data objects that one catalog uses.

@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 
 use super::{
     Scope,
-    copy::Replica,
     new_primary::NewPrimary,
+    replica::Replica,
     require_writable,
     restore_values::{RestoreStats, Sources},
 };

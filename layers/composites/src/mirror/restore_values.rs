@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 
 use super::{
     contents::intact_contents,
-    copy::Replica,
     index::fingerprint,
+    replica::Replica,
     source_mark::{Stored, absent_at, read_time},
     verify::MAX_REPORTED_KEYS,
 };

@@ -8,7 +8,7 @@ use std::{
 use futures_util::future::{Either, select};
 use leasehold_core::{Error, ErrorKind};
 
-use super::{READ_TIMEOUT, copy::Replica};
+use super::{READ_TIMEOUT, replica::Replica};
 
 /// The state of one replica, as [`MirrorStore::status`](super::MirrorStore::status) returns it.
 #[derive(Clone, Debug)]

@@ -13,10 +13,10 @@ use leasehold_core::{
 use parking_lot::Mutex;
 
 use super::{
-    copy::Replica,
     kept::KeptCopy,
     options::MirrorOptions,
     pass::MirrorStats,
+    replica::Replica,
     status::CopyStatus,
     verify::{CheckMode, MirrorCheck},
 };

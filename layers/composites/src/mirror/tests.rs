@@ -32,19 +32,19 @@ fn memory() -> Store {
     Store::new(Memory::new())
 }
 
-async fn open(primary: &Store, copy: &Store) -> MirrorStore {
-    Mirror::new(primary.clone()).copy(copy.clone()).open().await.unwrap()
+async fn open(primary: &Store, replica: &Store) -> MirrorStore {
+    Mirror::new(primary.clone()).copy(replica.clone()).open().await.unwrap()
 }
 
 /// Opens a mirror and its gate, so that the next calls of its stores are those of a key.
-async fn open_with_gate(primary: &Store, copy: &Store) -> MirrorStore {
-    let mirror = open(primary, copy).await;
+async fn open_with_gate(primary: &Store, replica: &Store) -> MirrorStore {
+    let mirror = open(primary, replica).await;
     mirror.replicas[0].gate.get(&mirror.replicas[0].link).await.unwrap();
     mirror
 }
 
-fn mirror(primary: &Store, copies: &[&Store]) -> Mirror {
-    copies.iter().map(|copy| (*copy).clone()).fold(Mirror::new(primary.clone()), Mirror::copy)
+fn mirror(primary: &Store, replicas: &[&Store]) -> Mirror {
+    replicas.iter().map(|replica| (*replica).clone()).fold(Mirror::new(primary.clone()), Mirror::copy)
 }
 
 /// Returns the contents of the kept values, sorted.
@@ -60,13 +60,13 @@ async fn kept_texts(mirror: &MirrorStore) -> Vec<String> {
 
 /// Waits until the background task has copied all keys.
 async fn copied(mirror: &MirrorStore) {
-    while mirror.status().await.iter().any(|copy| copy.due_keys > 0) {
+    while mirror.status().await.iter().any(|replica| replica.due_keys > 0) {
         tokio::task::yield_now().await;
     }
 }
 
 #[tokio::test]
-async fn copy_can_be_a_tiered_store() {
+async fn replica_can_be_a_tiered_store() {
     let (primary, hot, cold) = (memory(), memory(), memory());
     let tiered = Tiered::new(hot, cold).min_idle(Duration::ZERO).min_bytes(0).open().await.unwrap();
     let mirror = open(&primary, tiered.store()).await;
@@ -98,8 +98,8 @@ async fn flush_waits_for_a_copy_in_flight_to_a_nested_mirror() {
 
 #[tokio::test]
 async fn writes_are_copied_in_the_background() {
-    let (primary, copy) = (memory(), memory());
-    let mirror = open(&primary, &copy).await;
+    let (primary, replica) = (memory(), memory());
+    let mirror = open(&primary, &replica).await;
     let store = mirror.store();
     let attributes = Attributes::new().with("content-type", "text/plain").unwrap();
     store.put("a", "1").attributes(attributes).await.unwrap();
@@ -116,26 +116,29 @@ async fn writes_are_copied_in_the_background() {
             .all(Result::is_ok)
     );
     copied(&mirror).await;
-    assert_eq!(keys(&copy).await, ["a", "b", "c", "n"]);
-    assert_eq!((text(&copy, "a").await.unwrap(), text(&copy, "n").await.unwrap()), ("1".into(), "5".into()));
-    let stored = copy.head("a").await.unwrap().unwrap();
+    assert_eq!(keys(&replica).await, ["a", "b", "c", "n"]);
+    assert_eq!(
+        (text(&replica, "a").await.unwrap(), text(&replica, "n").await.unwrap()),
+        ("1".into(), "5".into())
+    );
+    let stored = replica.head("a").await.unwrap().unwrap();
     assert_eq!(stored.attributes.get("content-type"), Some("text/plain"));
 
     store.delete("a").await.unwrap();
     copied(&mirror).await;
-    assert_ne!(text(&copy, "a").await.unwrap(), "1");
+    assert_ne!(text(&replica, "a").await.unwrap(), "1");
     assert_eq!(mirror.verify_contents().await.unwrap().different, 0);
 }
 
 #[tokio::test]
 async fn pass_copies_what_other_processes_left() {
-    let (primary, copy) = (memory(), memory());
+    let (primary, replica) = (memory(), memory());
     primary.put("existing", "1").await.unwrap();
-    let mirror = open(&primary, &copy).await;
+    let mirror = open(&primary, &replica).await;
     assert_eq!(mirror.status().await[0].last_pass, None);
     let stats = mirror.run().await.unwrap();
     assert_eq!((stats.compared, stats.copied, stats.failed), (1, 1, 0));
-    assert_eq!(text(&copy, "existing").await.unwrap(), "1");
+    assert_eq!(text(&replica, "existing").await.unwrap(), "1");
     assert!(mirror.status().await[0].last_pass.is_some());
 
     // A process that ends immediately after its writes.
@@ -152,36 +155,36 @@ async fn pass_copies_what_other_processes_left() {
 
 #[tokio::test]
 async fn tombstone_is_deleted_by_the_second_complete_pass() {
-    let (primary, copy) = (memory(), memory());
-    let mirror = open(&primary, &copy).await;
+    let (primary, replica) = (memory(), memory());
+    let mirror = open(&primary, &replica).await;
     mirror.store().put("k", "1").await.unwrap();
     mirror.store().delete("k").await.unwrap();
     copied(&mirror).await;
     for _ in 0..2 {
-        assert_eq!(keys(&copy).await, ["k"]);
+        assert_eq!(keys(&replica).await, ["k"]);
         mirror.run().await.unwrap();
     }
-    assert_eq!(keys(&copy).await, [""; 0]);
+    assert_eq!(keys(&replica).await, [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn flush_after_an_outage_copies_a_rewritten_key() {
-    let (primary, copy, network) = (memory(), memory(), FaultInjection::new());
-    let mirror = open_with_gate(&primary, &copy.clone().layer(network.clone())).await;
+    let (primary, replica, network) = (memory(), memory(), FaultInjection::new());
+    let mirror = open_with_gate(&primary, &replica.clone().layer(network.clone())).await;
     network.set_disconnected(true);
     mirror.store().put("k", "1").await.unwrap();
     tokio::time::sleep(Duration::from_secs(120)).await;
     network.set_disconnected(false);
     mirror.store().put("k", "2").await.unwrap();
     mirror.store().flush().await.unwrap();
-    assert_eq!(text(&copy, "k").await.unwrap(), "2");
+    assert_eq!(text(&replica, "k").await.unwrap(), "2");
 }
 
 #[tokio::test]
-async fn copy_that_is_away_catches_up() {
-    let (primary, copy) = (memory(), memory());
+async fn replica_that_is_away_catches_up() {
+    let (primary, replica) = (memory(), memory());
     let faults = FaultInjection::new();
-    let mirror = open(&primary, &copy.clone().layer(faults.clone())).await;
+    let mirror = open(&primary, &replica.clone().layer(faults.clone())).await;
     faults.set_disconnected(true);
     mirror.store().put("k", "1").await.unwrap();
     assert_eq!(text(mirror.store(), "k").await.unwrap(), "1");
@@ -191,47 +194,47 @@ async fn copy_that_is_away_catches_up() {
     mirror.run().await.unwrap_err();
     faults.set_disconnected(false);
     assert_eq!(mirror.run().await.unwrap().copied, 1);
-    assert_eq!(text(&copy, "k").await.unwrap(), "1");
+    assert_eq!(text(&replica, "k").await.unwrap(), "1");
 }
 
 #[tokio::test]
-async fn lost_primary_refuses_writes_and_changes_no_copy() {
-    let (primary, copy) = (memory(), memory());
+async fn lost_primary_refuses_writes_and_changes_no_replica() {
+    let (primary, replica) = (memory(), memory());
     let faults = FaultInjection::new();
-    let mirror = open(&primary.clone().layer(faults.clone()), &copy).await;
+    let mirror = open(&primary.clone().layer(faults.clone()), &replica).await;
     faults.set_disconnected(true);
     let error = mirror.store().put("k", "1").await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable);
     assert_eq!(mirror.store().get("k").await.unwrap_err().kind(), ErrorKind::Unavailable);
-    assert_eq!(keys(&copy).await, [""; 0]);
+    assert_eq!(keys(&replica).await, [""; 0]);
 }
 
 #[tokio::test]
-async fn waiting_write_reports_a_copy_that_failed() {
-    let (primary, copy) = (memory(), memory());
+async fn waiting_write_reports_a_replica_that_failed() {
+    let (primary, replica) = (memory(), memory());
     let faults = FaultInjection::new();
-    let mirror = Mirror::new(primary.clone()).copy(copy.clone().layer(faults.clone())).wait_for_copies();
+    let mirror = Mirror::new(primary.clone()).copy(replica.clone().layer(faults.clone())).wait_for_copies();
     let mirror = mirror.open().await.unwrap();
     mirror.store().put("k", "1").await.unwrap();
-    assert_eq!(text(&copy, "k").await.unwrap(), "1");
+    assert_eq!(text(&replica, "k").await.unwrap(), "1");
     faults.next(OperationKind::Put, Fault::LoseRequest);
     let error = mirror.store().put("k", "2").await.unwrap_err();
     assert!(error.is_indeterminate() && error.message().contains("stored in the primary"), "{error}");
     assert_eq!(
-        (text(&primary, "k").await.unwrap(), text(&copy, "k").await.unwrap()),
+        (text(&primary, "k").await.unwrap(), text(&replica, "k").await.unwrap()),
         ("2".into(), "1".into())
     );
     mirror.store().flush().await.unwrap();
-    assert_eq!(text(&copy, "k").await.unwrap(), "2");
+    assert_eq!(text(&replica, "k").await.unwrap(), "2");
 }
 
 /// Copies the key `k` while another process changes it at home and copies it faster.
 ///
 /// The slower process is paused before its next call of `kind` to the copy.
 async fn copy_during_another_copy(kind: OperationKind, is_deleted: bool) -> MirrorStore {
-    let (primary, copy) = (memory(), memory());
+    let (primary, replica) = (memory(), memory());
     let faults = FaultInjection::new();
-    let slow = open_with_gate(&primary, &copy.clone().layer(faults.clone())).await;
+    let slow = open_with_gate(&primary, &replica.clone().layer(faults.clone())).await;
     primary.put("k", "old").await.unwrap();
     let gate = faults.hold(kind);
     let others = async {
@@ -240,7 +243,7 @@ async fn copy_during_another_copy(kind: OperationKind, is_deleted: bool) -> Mirr
             true => primary.delete("k").await.unwrap(),
             false => drop(primary.put("k", "new").await.unwrap()),
         }
-        copy_key(&open(&primary, &copy).await).await;
+        copy_key(&open(&primary, &replica).await).await;
         gate.open();
     };
     tokio::join!(copy_key(&slow), others);
@@ -263,12 +266,12 @@ async fn copy_never_returns_to_an_older_value() {
 
 #[tokio::test]
 async fn conflict_with_an_older_copy_is_repeated() {
-    let (primary, copy) = (memory(), memory());
+    let (primary, replica) = (memory(), memory());
     let [first, second] = [(); 2].map(|()| FaultInjection::new());
     primary.put("k", "old").await.unwrap();
     let mirrors = [
-        open_with_gate(&primary, &copy.clone().layer(first.clone())).await,
-        open_with_gate(&primary, &copy.clone().layer(second.clone())).await,
+        open_with_gate(&primary, &replica.clone().layer(first.clone())).await,
+        open_with_gate(&primary, &replica.clone().layer(second.clone())).await,
     ];
     let gates = [first.hold(OperationKind::Put), second.hold(OperationKind::Put)];
     let older = async {
@@ -285,30 +288,30 @@ async fn conflict_with_an_older_copy_is_repeated() {
         });
     };
     tokio::join!(older, newer);
-    assert_eq!(text(&copy, "k").await.unwrap(), "new");
+    assert_eq!(text(&replica, "k").await.unwrap(), "new");
 }
 
 #[tokio::test]
 async fn values_of_other_programs_are_kept() {
-    let (primary, copy) = (memory(), memory());
-    let mirror = open(&primary, &copy).await;
-    copy.put("precious", "1").await.unwrap();
+    let (primary, replica) = (memory(), memory());
+    let mirror = open(&primary, &replica).await;
+    replica.put("precious", "1").await.unwrap();
     mirror.store().put("precious", "2").await.unwrap();
     assert_eq!(mirror.run().await.unwrap().failed, 1);
     let healed = mirror.heal().await.unwrap();
     assert_eq!((healed.different, healed.healed, healed.keys[0].as_str()), (1, 0, "precious"));
-    assert_eq!(text(&copy, "precious").await.unwrap(), "1");
+    assert_eq!(text(&replica, "precious").await.unwrap(), "1");
 }
 
 /// The home store was the new store of a migration, whose copies have an attribute.
 #[tokio::test]
 async fn values_of_an_earlier_migration_can_be_mirrored() {
-    let (old, primary, copy) = (memory(), memory(), memory());
+    let (old, primary, replica) = (memory(), memory(), memory());
     old.put("k", "1").await.unwrap();
     let migration = Migration::new(old, primary.clone()).min_wait(Duration::ZERO).open().await.unwrap();
     migration.copy().await.unwrap();
     migration.finish().await.unwrap();
-    let mirror = open(&primary, &copy).await;
+    let mirror = open(&primary, &replica).await;
     mirror.run().await.unwrap();
     assert_eq!(mirror.verify_contents().await.unwrap().different, 0);
     assert!(mirror.store().compare_and_swap("k", "1", "2").await.unwrap());
@@ -318,8 +321,8 @@ async fn values_of_an_earlier_migration_can_be_mirrored() {
 
 #[tokio::test]
 async fn reserved_attributes_and_unsuitable_stores_are_refused() {
-    let (primary, copy) = (memory(), memory());
-    let mirror = open(&primary, &copy).await;
+    let (primary, replica) = (memory(), memory());
+    let mirror = open(&primary, &replica).await;
     let attributes = || Attributes::new().with("leasehold-copy-of", "- 1").unwrap();
     let refused = mirror.store().put("k", "v").attributes(attributes()).await.unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::InvalidInput);
@@ -341,7 +344,7 @@ async fn reserved_attributes_and_unsuitable_stores_are_refused() {
     let error = Mirror::new(weak).copy(memory()).open().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unsupported(Capability::Linearizable));
     // The two stores have changed places.
-    let error = Mirror::new(copy).copy(primary).open().await.unwrap_err();
+    let error = Mirror::new(replica).copy(primary).open().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidInput);
 }
 
@@ -350,11 +353,11 @@ async fn reserved_attributes_and_unsuitable_stores_are_refused() {
 async fn late_copy_does_not_replace_a_newer_value_with_the_same_version() {
     for between in [Some("off"), None] {
         let (primary, gates) = (memory(), FaultInjection::new());
-        let copy = Store::new(ContentVersions::new(Memory::new()));
+        let replica = Store::new(ContentVersions::new(Memory::new()));
         primary.put("k", "on").await.unwrap();
-        let mirror = open(&primary, &copy).await;
+        let mirror = open(&primary, &replica).await;
         mirror.run().await.unwrap();
-        let slow = open_with_gate(&primary, &copy.clone().layer(gates.clone())).await;
+        let slow = open_with_gate(&primary, &replica.clone().layer(gates.clone())).await;
 
         match between {
             Some(value) => drop(primary.put("k", value).await.unwrap()),
@@ -370,6 +373,6 @@ async fn late_copy_does_not_replace_a_newer_value_with_the_same_version() {
         mirror.run().await.unwrap();
         late.open();
         pass.await.unwrap();
-        assert_eq!(text(&copy, "k").await.unwrap(), "on");
+        assert_eq!(text(&replica, "k").await.unwrap(), "on");
     }
 }

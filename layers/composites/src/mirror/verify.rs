@@ -12,12 +12,12 @@ use parking_lot::Mutex;
 
 use super::{
     contents::intact_contents,
-    copy::{Copied, CopyRules, Replica},
     damage::unless_damaged,
     index::{Index, IndexLocation, fingerprint},
     manifest::Order,
     options::MirrorOptions,
     pairs::{Pair, visit_pairs},
+    replica::{Copied, CopyRules, Replica},
     source_mark::Stored,
 };
 use crate::same_value::read_digest;

@@ -14,7 +14,7 @@ use leasehold_formats::log::log_of_block;
 
 use super::{
     activity::FLUSH_TIMEOUT,
-    copy::{CopyRules, Replica},
+    replica::{CopyRules, Replica},
 };
 use crate::{
     reserved_keys::FOLDER,

@@ -17,12 +17,12 @@ use crate::check_copies::check_copies;
 /// The pause between two passes.
 const PAUSE: Duration = Duration::from_micros(500);
 
-async fn open(primary: Store, copies: impl IntoIterator<Item = Store>) -> Result<MirrorStore> {
-    copies.into_iter().fold(Mirror::new(primary), Mirror::copy).open().await
+async fn open(primary: Store, replicas: impl IntoIterator<Item = Store>) -> Result<MirrorStore> {
+    replicas.into_iter().fold(Mirror::new(primary), Mirror::copy).open().await
 }
 
-async fn open_with_failover(primary: Store, copy: Store) -> Result<MirrorStore> {
-    Mirror::new(primary).copy(copy).failover_reads().open().await
+async fn open_with_failover(primary: Store, replica: Store) -> Result<MirrorStore> {
+    Mirror::new(primary).copy(replica).failover_reads().open().await
 }
 
 /// A task that runs passes until it is dropped.
@@ -67,8 +67,8 @@ async fn fixture<F: Future<Output = Result<MirrorStore>> + Send + 'static>(
 
 fn over_memory() -> Subject {
     Subject::new("a mirror in memory", || async {
-        let (primary, copies) = (Memory::new(), [Memory::new(), Memory::new()]);
-        let open_primary = move |primary: Memory| open(Store::new(primary), copies.clone().map(Store::new));
+        let (primary, replicas) = (Memory::new(), [Memory::new(), Memory::new()]);
+        let open_primary = move |primary: Memory| open(Store::new(primary), replicas.clone().map(Store::new));
         let (open_limited, limited) = (open_primary.clone(), primary.clone());
         let fixture = fixture(move || open_primary(primary.clone())).await?;
         Ok(fixture.limited(move |max_value_bytes| {
@@ -81,8 +81,8 @@ fn over_memory() -> Subject {
 
 fn with_failover() -> Subject {
     Subject::new("a mirror with failover", || async {
-        let (primary, copy) = (Memory::new(), Memory::new());
-        fixture(move || open_with_failover(Store::new(primary.clone()), Store::new(copy.clone()))).await
+        let (primary, replica) = (Memory::new(), Memory::new());
+        fixture(move || open_with_failover(Store::new(primary.clone()), Store::new(replica.clone()))).await
     })
 }
 
@@ -94,8 +94,8 @@ fn over_directories() -> Subject {
             let directory = directory.clone();
             async move {
                 let member = |name: &str| Fs::open(directory.path().join(name)).durable(false);
-                let (primary, copy) = (member("home").await?, member("copy").await?);
-                open(Store::new(primary), [Store::new(copy)]).await
+                let (primary, replica) = (member("home").await?, member("copy").await?);
+                open(Store::new(primary), [Store::new(replica)]).await
             }
         })
         .await

@@ -74,7 +74,7 @@ impl EncryptedLevel<'_> {
             let opened = stack.open_as_member().await?;
             let (store, mut uses) = (&opened.store, Uses::new());
             let mut values = match (&stack.source, opened.mirrors.last()) {
-                (Source::Copied(source), Some(regions)) if source.writes_anywhere() => {
+                (Source::Replicated(source), Some(regions)) if source.writes_anywhere() => {
                     // In the underlying stores, a header hides the frame of such a value.
                     let entries =
                         store.list("").all().stream().try_filter(|it| {
@@ -114,7 +114,7 @@ impl Stack {
         let what = match &self.source {
             source if source.members().is_empty() => return None,
             _ if self.layers.iter().any(encrypts) => "copies, cold values and kept values",
-            Source::Copied(source) if source.writes_anywhere() => {
+            Source::Replicated(source) if source.writes_anywhere() => {
                 "unsynced writes and kept values of write-anywhere keys"
             }
             _ => return None,

@@ -11,7 +11,7 @@ use leasehold_formats::{
 };
 
 use crate::{
-    mirror::{copy::Replica, damage::unless_unreadable, manifest::Order},
+    mirror::{damage::unless_unreadable, manifest::Order, replica::Replica},
     same_value::has_same_content,
 };
 

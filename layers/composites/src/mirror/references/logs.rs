@@ -8,7 +8,7 @@ use leasehold_formats::log::{
     CUT, SEGMENTS, SLOTS, cursor::Cursor, root::Root, segment::SegmentId, slot::Slot, slot_key, slot_number,
 };
 
-use crate::mirror::copy::Replica;
+use crate::mirror::replica::Replica;
 
 impl Replica {
     pub(super) async fn needs_slot(&self, folder: &str, root: &Root, name: &str) -> Result<bool> {

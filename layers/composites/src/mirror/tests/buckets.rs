@@ -49,11 +49,11 @@ async fn fill(store: &Store, keys: usize) {
 
 #[tokio::test(start_paused = true)]
 async fn first_write_of_a_process_takes_nine_round_trips() {
-    let (primary, copy, calls) = (bucket(), bucket(), Metrics::new());
+    let (primary, replica, calls) = (bucket(), bucket(), Metrics::new());
     primary.put("k", "0").await.unwrap();
-    open(&primary, &copy).await.run().await.unwrap();
+    open(&primary, &replica).await.run().await.unwrap();
     let process = async |values: &[&'static str]| {
-        let mirror = open(&slow(&primary, LATENCY), &slow(&copy, LATENCY).layer(calls.clone())).await;
+        let mirror = open(&slow(&primary, LATENCY), &slow(&replica, LATENCY).layer(calls.clone())).await;
         for value in values {
             mirror.store().put("k", *value).await.unwrap();
         }
@@ -63,7 +63,7 @@ async fn first_write_of_a_process_takes_nine_round_trips() {
     // As for a short lock, the writes during the check of the primary are copied together.
     assert_eq!(time(process(&["2", "3", "4"])).await, 10 * LATENCY);
     assert_eq!(calls.snapshot().requests(OperationKind::Put), 2);
-    assert_eq!(text(&copy, "k").await.unwrap(), "4");
+    assert_eq!(text(&replica, "k").await.unwrap(), "4");
 }
 
 /// A store that declares itself a bucket.
@@ -200,22 +200,22 @@ async fn flush_waits_once_for_a_silent_replica() {
 async fn large_delete_reaches_a_slow_replica_without_trash() {
     // In tests, a process remembers only 1,000 keys.
     const KEYS: usize = 2_500;
-    let (primary, copy) = (bucket(), bucket());
+    let (primary, replica) = (bucket(), bucket());
     fill(&primary, KEYS).await;
-    open(&primary, &copy).await.run().await.unwrap();
-    let mirror = open(&primary, &slow(&copy, 10 * LATENCY)).await;
+    open(&primary, &replica).await.run().await.unwrap();
+    let mirror = open(&primary, &slow(&replica, 10 * LATENCY)).await;
     assert_eq!(mirror.store().delete_prefix("k/").await.unwrap(), KEYS as u64);
     assert!(time(mirror.store().flush()).await > 10 * SECOND && mirror.is_copying());
     drop(mirror);
-    let mirror = open(&primary, &copy).await;
+    let mirror = open(&primary, &replica).await;
     assert_eq!((mirror.run().await.unwrap().deleted, kept_texts(&mirror).await.len()), (0, 0));
 }
 
 #[tokio::test(start_paused = true)]
 async fn large_delete_ends_while_puts_fill_the_backlog() {
-    let (primary, copy) = (bucket(), bucket());
+    let (primary, replica) = (bucket(), bucket());
     fill(&primary, 100).await;
-    let mirror = open(&primary, &slow(&copy, 10 * LATENCY)).await;
+    let mirror = open(&primary, &slow(&replica, 10 * LATENCY)).await;
     let write = async {
         for number in 0..100_000 {
             mirror.store().put(format!("new/{number}"), "v").await.unwrap();
@@ -234,10 +234,10 @@ async fn large_delete_ends_while_puts_fill_the_backlog() {
 
 #[tokio::test(start_paused = true)]
 async fn large_delete_waits_once_for_a_silent_replica() {
-    let (primary, copy) = (bucket(), bucket());
+    let (primary, replica) = (bucket(), bucket());
     fill(&primary, 4_000).await;
-    open(&primary, &copy).await;
-    let mirror = open(&primary, &slow(&copy, SILENT)).await;
+    open(&primary, &replica).await;
+    let mirror = open(&primary, &slow(&replica, SILENT)).await;
     assert_eq!(time(mirror.store().delete_prefix("k/")).await, 5 * SECOND);
     assert!(primary.list("k/").await.unwrap().is_empty());
 }
@@ -264,11 +264,12 @@ impl Hooks for SlowBody {
 
 #[tokio::test(start_paused = true)]
 async fn flush_waits_while_a_large_value_is_sent() {
-    let (primary, copy) = (Store::new(Hooked(SlowBody(memory()))).with_environment(environment()), bucket());
-    let mirror = open(&primary, &copy).await;
+    let (primary, replica) =
+        (Store::new(Hooked(SlowBody(memory()))).with_environment(environment()), bucket());
+    let mirror = open(&primary, &replica).await;
     mirror.store().put("large", "x".repeat(20)).await.unwrap();
     assert_eq!(time(mirror.store().flush()).await, 20 * SECOND);
-    assert_eq!(text(&copy, "large").await.unwrap().len(), 20);
+    assert_eq!(text(&replica, "large").await.unwrap().len(), 20);
 }
 
 /// Returns a route with a database for `db/**`, and `bucket` for the other keys.
@@ -322,13 +323,13 @@ impl Hooks for SlowLink {
 
 #[tokio::test(start_paused = true)]
 async fn flush_waits_while_an_upload_can_be_making_progress() {
-    let copy = bucket();
-    let mirror = open(&bucket(), &Store::new(Hooked(SlowLink(copy.clone())))).await;
+    let replica = bucket();
+    let mirror = open(&bucket(), &Store::new(Hooked(SlowLink(replica.clone())))).await;
     let write = async |key: &str, bytes: usize| {
         mirror.store().put(key, vec![7; bytes]).await.unwrap();
         time(mirror.store().flush()).await
     };
     assert!(write("large", 12_000_000).await < 13 * SECOND);
-    assert_eq!(copy.head("large").await.unwrap().unwrap().size, 12_000_000);
+    assert_eq!(replica.head("large").await.unwrap().unwrap().size, 12_000_000);
     assert!(write("lost", 1 << 20).await < 14 * SECOND);
 }

@@ -14,12 +14,12 @@ use crate::{Geo, MirrorOptions, store_content::backup};
 
 /// Returns a home and its complete copy with the keys `a` and `b`.
 async fn production() -> (Store, Store) {
-    let (primary, copy) = (memory(), memory());
+    let (primary, replica) = (memory(), memory());
     for key in ["a", "b"] {
         primary.put(key, "first").await.unwrap();
     }
-    open(&primary, &copy).await.run().await.unwrap();
-    (primary, copy)
+    open(&primary, &replica).await.run().await.unwrap();
+    (primary, replica)
 }
 
 /// Returns a clone that cannot be recognised, like an image of a disk.
@@ -31,47 +31,47 @@ async fn twin(primary: &Store) -> Store {
 
 #[tokio::test]
 async fn clone_of_primary_replicates_and_the_original_repairs() {
-    let (primary, copy) = production().await;
-    let staging = mirror(&backup(&primary).await, &[&copy]).wait_for_copies().open().await.unwrap();
+    let (primary, replica) = production().await;
+    let staging = mirror(&backup(&primary).await, &[&replica]).wait_for_copies().open().await.unwrap();
     for value in ["scrubbed", "again"] {
         staging.store().put("a", value).await.unwrap();
     }
     staging.store().delete("b").await.unwrap();
     assert!(staging.run().await.unwrap().is_complete());
-    assert_eq!(text(&copy, "a").await.unwrap(), "again");
+    assert_eq!(text(&replica, "a").await.unwrap(), "again");
     assert_eq!(kept_texts(&staging).await, ["first", "first"]);
 
-    assert!(open(&primary, &copy).await.run().await.unwrap().is_complete());
+    assert!(open(&primary, &replica).await.run().await.unwrap().is_complete());
     for key in ["a", "b"] {
-        assert_eq!(text(&copy, key).await.unwrap(), "first");
+        assert_eq!(text(&replica, key).await.unwrap(), "first");
     }
     assert_eq!(Refusal::of(&staging.run().await.unwrap_err()), Some(Refusal::OldCopy));
 }
 
 #[tokio::test]
-async fn clone_of_an_unused_primary_does_not_take_the_copy() {
-    let (primary, copy) = (memory(), memory());
-    let original = open(&primary, &copy).await;
-    open(&backup(&primary).await, &copy).await.run().await.unwrap();
+async fn clone_of_an_unused_primary_does_not_take_the_replica() {
+    let (primary, replica) = (memory(), memory());
+    let original = open(&primary, &replica).await;
+    open(&backup(&primary).await, &replica).await.run().await.unwrap();
     original.run().await.unwrap();
 }
 
 #[tokio::test]
 async fn put_if_absent_in_an_older_primary_keeps_the_copied_value() {
-    let (primary, copy) = production().await;
+    let (primary, replica) = production().await;
     let restored = twin(&primary).await;
-    let lost = mirror(&primary, &[&copy]).wait_for_copies().open().await.unwrap();
+    let lost = mirror(&primary, &[&replica]).wait_for_copies().open().await.unwrap();
     lost.store().put("slot", "acknowledged").if_absent().await.unwrap();
-    let current = mirror(&restored, &[&copy]).wait_for_copies().open().await.unwrap();
+    let current = mirror(&restored, &[&replica]).wait_for_copies().open().await.unwrap();
     current.store().put("slot", "later").if_absent().await.unwrap();
-    assert_eq!(text(&copy, "slot").await.unwrap(), "later");
+    assert_eq!(text(&replica, "slot").await.unwrap(), "later");
     assert_eq!(kept_texts(&current).await, ["acknowledged"]);
 }
 
 #[tokio::test]
 async fn writes_of_twins_keep_the_values_of_both() {
-    let (primary, copy) = production().await;
-    let (two, one) = (open(&twin(&primary).await, &copy).await, open(&primary, &copy).await);
+    let (primary, replica) = production().await;
+    let (two, one) = (open(&twin(&primary).await, &replica).await, open(&primary, &replica).await);
     for key in ["a", "b"] {
         one.store().put(key, format!("{key} of one")).await.unwrap();
     }
@@ -88,8 +88,8 @@ async fn writes_of_twins_keep_the_values_of_both() {
 
 #[tokio::test]
 async fn pass_of_the_first_twin_reports_the_second() {
-    let (primary, copy) = production().await;
-    let (first, second) = (open(&twin(&primary).await, &copy).await, open(&primary, &copy).await);
+    let (primary, replica) = production().await;
+    let (first, second) = (open(&twin(&primary).await, &replica).await, open(&primary, &replica).await);
     // An image of a disk also has the token of its original.
     for store in [&first.replicas[0].link.primary, &primary] {
         store.delete("_leasehold/origin").await.unwrap();
@@ -103,8 +103,8 @@ async fn pass_of_the_first_twin_reports_the_second() {
 
 #[tokio::test]
 async fn writes_of_two_processes_in_one_primary_keep_nothing() {
-    let (primary, copy) = production().await;
-    let (one, two) = (open(&primary, &copy).await, open(&primary, &copy).await);
+    let (primary, replica) = production().await;
+    let (one, two) = (open(&primary, &replica).await, open(&primary, &replica).await);
     for round in 0..5 {
         for mirror in [&one, &two, &one] {
             mirror.store().put("a", round.to_string()).await.unwrap();
@@ -143,12 +143,12 @@ async fn regions_without_attributes_are_repaired_by_a_pass() {
 
 #[tokio::test]
 async fn trash_entry_is_not_older_than_its_value() {
-    let (primary, copy) = production().await;
+    let (primary, replica) = production().await;
     let (now, week) = (primary.environment().clock.wall(), Duration::from_secs(7 * 24 * 3600));
     let behind = with_wall_time(move || now - 2 * week);
     primary.delete("a").await.unwrap();
-    open(&primary, &copy.clone().with_environment(behind)).await.run().await.unwrap();
-    let mirror = open(&primary, &copy).await;
+    open(&primary, &replica.clone().with_environment(behind)).await.run().await.unwrap();
+    let mirror = open(&primary, &replica).await;
     mirror.run().await.unwrap();
     let kept: Vec<_> = mirror.kept().try_collect().await.unwrap();
     assert!(kept[0].removed > now - week);

@@ -8,8 +8,8 @@ use super::{memory, open, text};
 
 /// Stops a pass at call number `call`. Returns `false` if the pass has fewer calls.
 async fn stop_at(call: usize, moment: Moment) -> bool {
-    let (primary, copy) = (memory(), memory());
-    let mirror = open(&primary, &copy).await;
+    let (primary, replica) = (memory(), memory());
+    let mirror = open(&primary, &replica).await;
     // The copy has an older value of some keys, and tombstones of different ages.
     for key in ["created again", "deleted", "forgotten", "kept", "replaced"] {
         primary.put(key, "old").await.unwrap();
@@ -25,7 +25,7 @@ async fn stop_at(call: usize, moment: Moment) -> bool {
 
     let stop = Stop::new(moment);
     let stopping = |store: &Store| stop.wrap(store);
-    let stopped = open(&stopping(&primary), &stopping(&copy)).await;
+    let stopped = open(&stopping(&primary), &stopping(&replica)).await;
     stop.at(call);
     let was_stopped = stop.run(stopped.run()).await.is_none();
 
@@ -36,7 +36,7 @@ async fn stop_at(call: usize, moment: Moment) -> bool {
         assert_eq!(mirror.run().await.unwrap().failed, 0);
         assert_eq!(mirror.verify_contents().await.unwrap().keys, [], "call {call}, {moment:?}, {is_late}");
         for (key, value) in [("created", "new"), ("created again", "new"), ("kept", "old")] {
-            assert_eq!(text(&copy, key).await.as_deref(), Some(value), "{key}");
+            assert_eq!(text(&replica, key).await.as_deref(), Some(value), "{key}");
         }
     };
     check(false).await;

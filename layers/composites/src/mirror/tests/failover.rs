@@ -10,7 +10,7 @@ use super::{Mirror, MirrorStore, memory, text};
 
 struct Stores {
     primary: Store,
-    copy: Store,
+    replica: Store,
     /// Faults between the mirror and home.
     faults: FaultInjection,
     clock: TestClock,
@@ -18,24 +18,24 @@ struct Stores {
 }
 
 async fn open() -> Stores {
-    let (primary, copy) = (memory(), memory());
+    let (primary, replica) = (memory(), memory());
     let clock =
         TestClock::manual().starting_at(SystemTime::UNIX_EPOCH).with_sleep(|time| SystemClock.sleep(time));
     let (faults, environment) = (FaultInjection::new(), clock.environment());
     let reached = primary.clone().layer(faults.clone()).with_environment(environment);
     let mirror =
-        Mirror::new(reached).copy(copy.clone()).failover_reads().read_timeout(Duration::from_millis(1));
+        Mirror::new(reached).copy(replica.clone()).failover_reads().read_timeout(Duration::from_millis(1));
     let mirror = mirror.open().await.unwrap();
     // The versions in the two stores must not be equal by chance.
     for _ in 0..10 {
-        copy.increment("_leasehold/unused", 1).await.unwrap();
+        replica.increment("_leasehold/unused", 1).await.unwrap();
     }
-    Stores { primary, copy, faults, clock, mirror }
+    Stores { primary, replica, faults, clock, mirror }
 }
 
 #[tokio::test]
 async fn reads_continue_while_primary_is_away() {
-    let Stores { primary, faults, mirror, copy, .. } = open().await;
+    let Stores { primary, faults, mirror, replica, .. } = open().await;
     let store = mirror.store();
     store.put("a", "1").await.unwrap();
     let version = store.put("k", "a long value").await.unwrap();
@@ -61,7 +61,7 @@ async fn reads_continue_while_primary_is_away() {
 
     let error = store.put("k", "2").if_match(version).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable);
-    assert_eq!(text(&copy, "k").await.unwrap(), "a long value");
+    assert_eq!(text(&replica, "k").await.unwrap(), "a long value");
     assert_eq!(text(&primary, "k").await.unwrap(), "a long value");
 }
 
@@ -75,7 +75,7 @@ async fn silent_primary_is_replaced_after_the_timeout() {
 }
 
 #[tokio::test]
-async fn missing_key_in_primary_is_not_read_from_a_copy() {
+async fn missing_key_in_primary_is_not_read_from_a_replica() {
     let Stores { primary, mirror, .. } = open().await;
     mirror.store().put("k", "1").await.unwrap();
     mirror.run().await.unwrap();
@@ -84,7 +84,7 @@ async fn missing_key_in_primary_is_not_read_from_a_copy() {
 }
 
 #[tokio::test]
-async fn incomplete_copy_does_not_hide_keys() {
+async fn incomplete_replica_does_not_hide_keys() {
     let Stores { primary, faults, mirror, .. } = open().await;
     primary.put("existing", "1").await.unwrap();
     mirror.store().put("k", "1").await.unwrap();
@@ -131,7 +131,7 @@ async fn interrupted_body_is_continued_from_the_same_version() {
 }
 
 #[tokio::test]
-async fn interrupted_list_is_continued_from_a_copy() {
+async fn interrupted_list_is_continued_from_a_replica() {
     let Stores { faults, mirror, .. } = open().await;
     for index in 10..60 {
         mirror.store().put(index.to_string(), "v").await.unwrap();

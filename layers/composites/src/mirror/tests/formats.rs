@@ -22,8 +22,8 @@ const CATALOG_OF_FORMAT_2: &str = r#"{"format":2,"snapshots":[{"id":"7f"}]}"#;
 ///
 /// Returns whether the replica still has it after a sync, and after a repair that restores nothing.
 async fn keeps_last(values: &[(&str, Bytes)]) -> bool {
-    let (primary, copy) = (memory(), memory());
-    let mirror = open(&primary, &copy).await;
+    let (primary, replica) = (memory(), memory());
+    let mirror = open(&primary, &replica).await;
     for (key, value) in values {
         mirror.store().put(*key, value.clone()).await.unwrap();
     }
@@ -33,7 +33,7 @@ async fn keeps_last(values: &[(&str, Bytes)]) -> bool {
     let failed = mirror.run().await.unwrap().failed;
     _ = mirror.heal().await;
     assert_eq!(primary.head(*key).await.unwrap(), None, "the newer release may have deleted it");
-    let is_kept = copy.get(*key).await.unwrap().unwrap().bytes().await.unwrap() == value;
+    let is_kept = replica.get(*key).await.unwrap().unwrap().bytes().await.unwrap() == value;
     assert_eq!(failed, u64::from(is_kept));
     is_kept
 }

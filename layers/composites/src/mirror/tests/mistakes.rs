@@ -28,8 +28,8 @@ async fn kept(mirror: &MirrorStore) -> Vec<KeptCopy> {
 
 /// Returns a mirror, its copy, and a duplicate of home that lacks the last writes of `a` and `b`.
 async fn mirror_with_old_primary() -> (MirrorStore, Store, Store) {
-    let (primary, copy) = (memory(), memory());
-    let mirror = open(&primary, &copy).await;
+    let (primary, replica) = (memory(), memory());
+    let mirror = open(&primary, &replica).await;
     mirror.store().put("a", "old").await.unwrap();
     mirror.run().await.unwrap();
     let old = duplicate(&primary).await;
@@ -37,58 +37,58 @@ async fn mirror_with_old_primary() -> (MirrorStore, Store, Store) {
         mirror.store().put(key, "new").await.unwrap();
     }
     copied(&mirror).await;
-    (mirror, copy, old)
+    (mirror, replica, old)
 }
 
 /// Checks that a pass, a repair and the copying of a write all leave the copy as it is.
-async fn assert_refused(primary: &Store, copy: &Store) {
-    let mirror = Mirror::new(primary.clone()).copy(copy.clone()).wait_for_copies().open().await.unwrap();
-    let before = values(copy).await;
+async fn assert_refused(primary: &Store, replica: &Store) {
+    let mirror = Mirror::new(primary.clone()).copy(replica.clone()).wait_for_copies().open().await.unwrap();
+    let before = values(replica).await;
     assert_eq!(mirror.run().await.unwrap_err().kind(), ErrorKind::InvalidInput);
     assert_eq!(mirror.heal().await.unwrap_err().kind(), ErrorKind::InvalidInput);
     assert!(mirror.store().delete("a").await.unwrap_err().is_indeterminate());
     mirror.store().flush().await.unwrap();
     assert!(!mirror.status().await[0].is_complete());
-    assert_eq!(values(copy).await, before);
+    assert_eq!(values(replica).await, before);
 }
 
 /// Lists the values and records of a copy, except the note that it has refused an old home.
-async fn values(copy: &Store) -> Vec<Entry> {
-    let mut entries = copy.list("").all().await.unwrap();
+async fn values(replica: &Store) -> Vec<Entry> {
+    let mut entries = replica.list("").all().await.unwrap();
     entries.retain(|entry| !entry.key.starts_with("_leasehold/contested/"));
     entries
 }
 
 #[tokio::test]
-async fn other_primary_changes_no_copy() {
+async fn other_primary_changes_no_replica() {
     // No pass has run: copying a write is enough to tie the copy to its home.
-    let copy = memory();
-    let mirror = open(&memory(), &copy).await;
+    let replica = memory();
+    let mirror = open(&memory(), &replica).await;
     mirror.store().put("a", "1").await.unwrap();
     copied(&mirror).await;
-    copy.delete("_leasehold/composite").await.unwrap();
+    replica.delete("_leasehold/composite").await.unwrap();
     let other = memory();
-    assert_refused(&other, &copy).await;
+    assert_refused(&other, &replica).await;
     let accepting = MirrorOptions::default().accept_older_home();
-    open(&other, &copy).await.run_with(accepting).await.unwrap_err();
+    open(&other, &replica).await.run_with(accepting).await.unwrap_err();
 }
 
 #[tokio::test]
-async fn primary_from_before_the_last_pass_changes_no_copy() {
-    let (mirror, copy, old) = mirror_with_old_primary().await;
+async fn primary_from_before_the_last_pass_changes_no_replica() {
+    let (mirror, replica, old) = mirror_with_old_primary().await;
     mirror.run().await.unwrap();
-    assert_refused(&old, &copy).await;
+    assert_refused(&old, &replica).await;
 }
 
 #[tokio::test]
 async fn primary_with_an_older_value_stops_the_pass() {
-    let (_, copy, old) = mirror_with_old_primary().await;
-    let mirror = open(&old, &copy).await;
+    let (_, replica, old) = mirror_with_old_primary().await;
+    let mirror = open(&old, &replica).await;
     for error in [mirror.run().await.unwrap_err(), mirror.heal().await.unwrap_err()] {
         assert!(error.message().contains("older value of \"a\""), "{error}");
     }
     assert_eq!(
-        (text(&copy, "a").await.unwrap(), text(&copy, "b").await.unwrap()),
+        (text(&replica, "a").await.unwrap(), text(&replica, "b").await.unwrap()),
         ("new".into(), "new".into())
     );
     assert!(mirror.status().await[0].missed.is_some());
@@ -101,9 +101,9 @@ async fn primary_with_an_older_value_stops_the_pass() {
 #[tokio::test]
 async fn old_primary_without_a_sign_loses_no_value() {
     for heals in [false, true] {
-        let (_, copy, old) = mirror_with_old_primary().await;
+        let (_, replica, old) = mirror_with_old_primary().await;
         // The old values get the latest times.
-        let mirror = open(&duplicate(&old).await, &copy).await;
+        let mirror = open(&duplicate(&old).await, &replica).await;
         let removed = match heals {
             true => mirror.heal().await.map(|check| (check.deleted, check.kept)),
             false => mirror.run().await.map(|stats| (stats.deleted, stats.kept)),
@@ -122,7 +122,7 @@ async fn old_primary_without_a_sign_loses_no_value() {
 }
 
 #[tokio::test]
-async fn copy_of_another_mirror_inside_the_copy_is_not_changed() {
+async fn copy_of_another_mirror_inside_the_replica_is_not_changed() {
     let bucket = memory();
     let outer = open(&memory(), &bucket).await;
     let nested = bucket.namespace("apps/other").unwrap();
@@ -138,10 +138,10 @@ async fn copy_of_another_mirror_inside_the_copy_is_not_changed() {
 
 #[tokio::test]
 async fn dry_run_counts_and_writes_nothing() {
-    let (_, copy, old) = mirror_with_old_primary().await;
+    let (_, replica, old) = mirror_with_old_primary().await;
     let primary = duplicate(&old).await;
-    let mirror = open(&primary, &copy).await;
-    let lists = async || (primary.list("").all().await.unwrap(), copy.list("").all().await.unwrap());
+    let mirror = open(&primary, &replica).await;
+    let lists = async || (primary.list("").all().await.unwrap(), replica.list("").all().await.unwrap());
     let (before, options) = (lists().await, MirrorOptions::default().dry_run());
     let stats = mirror.run_with(options).await.unwrap();
     let check = mirror.heal_with(options).await.unwrap();
@@ -151,10 +151,10 @@ async fn dry_run_counts_and_writes_nothing() {
 
 #[tokio::test]
 async fn own_writes_and_equal_values_are_not_kept() {
-    let (mirror, copy, _) = mirror_with_old_primary().await;
+    let (mirror, replica, _) = mirror_with_old_primary().await;
     mirror.store().delete("a").await.unwrap();
     copied(&mirror).await;
-    let moved = open(&duplicate(&mirror.replicas[0].link.primary).await, &copy).await;
+    let moved = open(&duplicate(&mirror.replicas[0].link.primary).await, &replica).await;
     assert_eq!(moved.run().await.unwrap().copied, 1);
     assert_eq!(kept(&moved).await.len(), 0);
 }
@@ -162,9 +162,9 @@ async fn own_writes_and_equal_values_are_not_kept() {
 #[tokio::test]
 async fn write_with_unknown_outcome_is_no_proof() {
     // On a bucket, a write does not read the previous value.
-    let (primary, copy, faults) =
+    let (primary, replica, faults) =
         (Store::new(ContentVersions::new(Memory::new())), memory(), FaultInjection::new());
-    let mirror = open(&primary.clone().layer(faults.clone()), &copy).await;
+    let mirror = open(&primary.clone().layer(faults.clone()), &replica).await;
     primary.put("b", "old").await.unwrap();
     mirror.run().await.unwrap();
     primary.put("b", "new").await.unwrap();
@@ -176,8 +176,8 @@ async fn write_with_unknown_outcome_is_no_proof() {
 
 #[tokio::test]
 async fn large_kept_value_expires_after_the_grace_period() {
-    let (primary, copy) = (memory(), memory());
-    let mirror = open(&primary, &copy).await;
+    let (primary, replica) = (memory(), memory());
+    let mirror = open(&primary, &replica).await;
     for byte in [1, 2] {
         primary.put("k", vec![byte; 2 << 20]).await.unwrap();
         assert_eq!(mirror.run().await.unwrap().expired, 0);
@@ -190,8 +190,8 @@ async fn large_kept_value_expires_after_the_grace_period() {
 
 #[tokio::test]
 async fn large_value_that_changes_during_keeping_is_copied() {
-    let (primary, copy, gates) = (memory(), memory(), FaultInjection::new());
-    let mirror = open(&primary, &copy.clone().layer(gates.clone())).await;
+    let (primary, replica, gates) = (memory(), memory(), FaultInjection::new());
+    let mirror = open(&primary, &replica.clone().layer(gates.clone())).await;
     primary.put("k", "small").await.unwrap();
     mirror.run().await.unwrap();
     primary.put("k", vec![1; 2 << 20]).await.unwrap();
@@ -202,7 +202,7 @@ async fn large_value_that_changes_during_keeping_is_copied() {
         keeping.open();
     };
     tokio::join!(mirror.replicas[0].copy_key(&key, None), change).0.unwrap();
-    assert_eq!(text(&copy, "k").await.unwrap(), "newest");
+    assert_eq!(text(&replica, "k").await.unwrap(), "newest");
 }
 
 #[tokio::test]
@@ -219,43 +219,43 @@ async fn recover_does_not_replace_the_record_of_a_lock() {
 
 #[tokio::test]
 async fn failed_key_is_reported_until_a_pass_is_complete() {
-    let (primary, copy, faults) = (memory(), memory(), FaultInjection::new());
-    let mirror = open(&primary, &copy.clone().layer(faults.clone())).await;
+    let (primary, replica, faults) = (memory(), memory(), FaultInjection::new());
+    let mirror = open(&primary, &replica.clone().layer(faults.clone())).await;
     mirror.run().await.unwrap();
     primary.put("k", "1").await.unwrap();
     faults.next_on("k", OperationKind::Put, Fault::LoseRequest).unwrap();
     assert!(!mirror.run().await.unwrap().is_complete());
-    let status = &open(&primary, &copy).await.status().await[0];
+    let status = &open(&primary, &replica).await.status().await[0];
     assert_eq!((status.is_complete(), status.failed), (false, 1));
-    Mirror::new(memory()).copy(copy.clone()).restore().await.unwrap_err();
+    Mirror::new(memory()).copy(replica.clone()).restore().await.unwrap_err();
     mirror.run().await.unwrap();
     assert!(mirror.status().await[0].is_complete());
 }
 
 #[tokio::test]
 async fn replica_emptied_beside_a_program_can_be_filled_again() {
-    let (primary, copy) = (memory(), memory());
-    let running = open(&primary, &copy).await;
+    let (primary, replica) = (memory(), memory());
+    let running = open(&primary, &replica).await;
     running.store().put("a", "1").await.unwrap();
     copied(&running).await;
-    for entry in copy.adapter().list(Default::default()).try_collect::<Vec<_>>().await.unwrap() {
-        copy.delete(entry.key).await.unwrap();
+    for entry in replica.adapter().list(Default::default()).try_collect::<Vec<_>>().await.unwrap() {
+        replica.delete(entry.key).await.unwrap();
     }
     // The program has not checked the records again, so it copies these writes.
     running.store().put("b", "2").await.unwrap();
     running.store().delete("a").await.unwrap();
     copied(&running).await;
-    let before = values(&copy).await;
-    for mirror in [&running, &open(&primary, &copy).await] {
+    let before = values(&replica).await;
+    for mirror in [&running, &open(&primary, &replica).await] {
         assert!(mirror.run().await.unwrap_err().message().contains("mirror set-copies"));
         mirror.store().put("c", "3").await.unwrap();
         mirror.store().flush().await.unwrap();
     }
-    assert_eq!(values(&copy).await, before);
+    assert_eq!(values(&replica).await, before);
 
-    let plan = Mirror::new(primary).copy(copy.clone()).plan_copies().await.unwrap();
+    let plan = Mirror::new(primary).copy(replica.clone()).plan_copies().await.unwrap();
     assert!(plan.run().await.unwrap().run().await.unwrap().is_complete());
-    assert_eq!(text(&copy, "c").await.unwrap(), "3");
+    assert_eq!(text(&replica, "c").await.unwrap(), "3");
     assert!(running.run().await.unwrap().is_complete());
 }
 

@@ -39,9 +39,9 @@ impl Replicas {
     }
 
     async fn restore(&self, survivors: &[usize]) -> Store {
-        let (primary, copies) =
+        let (primary, replicas) =
             (memory(), Vec::from_iter(survivors.iter().map(|index| &self.stores[*index])));
-        mirror(&primary, &copies).plan_restore().await.unwrap().read_only().run().await.unwrap();
+        mirror(&primary, &replicas).plan_restore().await.unwrap().read_only().run().await.unwrap();
         primary
     }
 }

@@ -40,28 +40,28 @@ async fn write(primary: &Store, mirrors: &[MirrorStore], random: &mut fastrand::
 }
 
 /// Returns the version of home that the copy shows, or `None` if the key is deleted there.
-async fn shown(copy: &Store) -> Option<Version> {
-    match Stored::read(copy.head("k").await.unwrap()?, &ReservedAttributes::at_depth(1)).unwrap() {
+async fn shown(replica: &Store) -> Option<Version> {
+    match Stored::read(replica.head("k").await.unwrap()?, &ReservedAttributes::at_depth(1)).unwrap() {
         Stored::Copy(metadata) => Some(metadata.version),
         Stored::Tombstone(_) | Stored::Foreign => None,
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn copies_follow_primary_in_order_despite_faults() {
+async fn replicas_follow_primary_in_order_despite_faults() {
     for seed in 0..ROUNDS {
-        let (primary, copy) = (memory(), memory());
-        open(&primary, &copy).await;
+        let (primary, replica) = (memory(), memory());
+        open(&primary, &replica).await;
         let connections = [seed, seed + ROUNDS, seed + 2 * ROUNDS].map(faults);
         let mut mirrors = Vec::new();
         for faults in &connections {
-            mirrors.push(open(&primary, &copy.clone().layer(faults.clone())).await);
+            mirrors.push(open(&primary, &replica.clone().layer(faults.clone())).await);
         }
         let is_done = AtomicBool::new(false);
         let observe = async {
             let mut seen = Vec::new();
             while !is_done.load(Ordering::Relaxed) {
-                seen.extend(shown(&copy).await);
+                seen.extend(shown(&replica).await);
                 tokio::task::yield_now().await;
             }
             seen
@@ -76,9 +76,9 @@ async fn copies_follow_primary_in_order_despite_faults() {
         };
         let (mut seen, versions) = tokio::join!(observe, run);
         drop(mirrors);
-        let mirror = open(&primary, &copy).await;
+        let mirror = open(&primary, &replica).await;
         mirror.run().await.unwrap();
-        seen.extend(shown(&copy).await);
+        seen.extend(shown(&replica).await);
         seen.dedup();
         let positions: Vec<_> =
             seen.iter().map(|version| versions.iter().rposition(|other| other == version)).collect();

@@ -37,9 +37,9 @@ async fn heal_restores_damaged_values_in_both_stores() {
 }
 
 #[tokio::test]
-async fn lost_primary_is_restored_from_a_copy() {
-    let copies = [memory(), memory()];
-    let mirror = |primary: &Store| copies.iter().cloned().fold(Mirror::new(primary.clone()), Mirror::copy);
+async fn lost_primary_is_restored_from_a_replica() {
+    let replicas = [memory(), memory()];
+    let mirror = |primary: &Store| replicas.iter().cloned().fold(Mirror::new(primary.clone()), Mirror::copy);
     let old = mirror(&memory()).open().await.unwrap();
     let attributes = Attributes::new().with("content-type", "text/plain").unwrap();
     old.store().put("a", "1").attributes(attributes.clone()).await.unwrap();
@@ -51,11 +51,11 @@ async fn lost_primary_is_restored_from_a_copy() {
     // An empty home must not delete the copies, even if the records were removed.
     let new = memory();
     assert_eq!(mirror(&new).open().await.unwrap_err().kind(), ErrorKind::InvalidInput);
-    for store in copies.iter().chain([&new]) {
+    for store in replicas.iter().chain([&new]) {
         store.delete("_leasehold/composite").await.unwrap();
     }
     assert_eq!(mirror(&new).open().await.unwrap().run().await.unwrap_err().kind(), ErrorKind::InvalidInput);
-    assert_eq!(text(&copies[0], "a").await.unwrap(), "1");
+    assert_eq!(text(&replicas[0], "a").await.unwrap(), "1");
 
     let used = memory();
     used.put("other", "1").await.unwrap();
@@ -73,22 +73,22 @@ async fn lost_primary_is_restored_from_a_copy() {
 
 #[tokio::test]
 async fn mirror_opens_while_one_store_is_away() {
-    let (primary, copy) = (memory(), memory());
+    let (primary, replica) = (memory(), memory());
     let faults = FaultInjection::new();
     let away = |store: &Store| store.clone().layer(faults.clone());
-    let mirror = open(&primary, &copy).await;
+    let mirror = open(&primary, &replica).await;
     mirror.store().put("k", "1").await.unwrap();
     mirror.run().await.unwrap();
     faults.set_disconnected(true);
-    let without_copy = open(&primary, &away(&copy)).await;
-    without_copy.store().put("k", "2").await.unwrap();
+    let without_replica = open(&primary, &away(&replica)).await;
+    without_replica.store().put("k", "2").await.unwrap();
     let without_primary =
-        Mirror::new(away(&primary)).copy(copy.clone()).failover_reads().open().await.unwrap();
+        Mirror::new(away(&primary)).copy(replica.clone()).failover_reads().open().await.unwrap();
     assert_eq!(text(without_primary.store(), "k").await.unwrap(), "1");
     faults.set_disconnected(false);
-    without_copy.store().put("other", "1").await.unwrap();
-    without_copy.run().await.unwrap();
-    assert_eq!(text(&copy, "k").await.unwrap(), "2");
+    without_replica.store().put("other", "1").await.unwrap();
+    without_replica.run().await.unwrap();
+    assert_eq!(text(&replica, "k").await.unwrap(), "2");
 }
 
 #[tokio::test]
@@ -97,8 +97,8 @@ async fn gate_opened_first_by_two_processes_accepts_both() {
         let (stores, pauses) = ([memory(), memory()], FaultInjection::new());
         let mut slow = stores.clone();
         slow[paused] = slow[paused].clone().layer(pauses.clone());
-        let open = async |[primary, copy]: &[Store; 2]| {
-            Gate::open(primary, copy, "test", GateOptions::default()).await
+        let open = async |[primary, replica]: &[Store; 2]| {
+            Gate::open(primary, replica, "test", GateOptions::default()).await
         };
         // The slow process has seen that the store has no id.
         let reply = pauses.hold_reply(OperationKind::Get);
@@ -135,19 +135,19 @@ async fn plan_copies_adds_and_removes_copies() {
 
 #[tokio::test]
 async fn plan_copies_wrong_stores_are_refused() {
-    let (primary, copy, used, other_copy) = (memory(), memory(), memory(), memory());
-    open(&primary, &copy).await.run().await.unwrap();
-    open(&memory(), &other_copy).await;
+    let (primary, replica, used, other_replica) = (memory(), memory(), memory(), memory());
+    open(&primary, &replica).await.run().await.unwrap();
+    open(&memory(), &other_replica).await;
     used.put("precious", "1").await.unwrap();
-    for (primary, copy) in [
+    for (primary, replica) in [
         (&primary, &used),
-        (&primary, &other_copy),
+        (&primary, &other_replica),
         (&primary, &primary),
-        (&copy, &primary),
-        (&memory(), &copy),
+        (&replica, &primary),
+        (&memory(), &replica),
         (&used, &memory()),
     ] {
-        let error = Mirror::new(primary.clone()).copy(copy.clone()).plan_copies().await.unwrap_err();
+        let error = Mirror::new(primary.clone()).copy(replica.clone()).plan_copies().await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidInput);
     }
 }

@@ -44,7 +44,7 @@ async fn restore_wrong_stores_changes_nothing() {
 }
 
 #[tokio::test]
-async fn restore_first_copy_without_record_succeeds() {
+async fn restore_first_replica_without_record_succeeds() {
     let ([_, first, second], new) = (complete_mirror().await, memory());
     first.delete("_leasehold/composite").await.unwrap();
     mirror(&new, &[&first, &second]).restore().await.unwrap();
@@ -71,7 +71,7 @@ async fn restore_takes_the_newest_state_of_each_key() {
 }
 
 #[tokio::test]
-async fn restore_copies_of_the_same_second_need_consent() {
+async fn restore_replicas_of_the_same_second_need_consent() {
     // The times of the two writes at home, in nanoseconds.
     for (earlier, later, is_known) in [
         ("5000000000", "5000000000", false),
@@ -80,9 +80,9 @@ async fn restore_copies_of_the_same_second_need_consent() {
         ("5200000000", "5700000000", true),
     ] {
         let ([_, behind, current], new) = (complete_mirror().await, memory());
-        for (copy, time, value) in [(&behind, earlier, "earlier"), (&current, later, "later")] {
+        for (replica, time, value) in [(&behind, earlier, "earlier"), (&current, later, "later")] {
             let source = Attributes::new().with("leasehold-copy-of", &format!("{time} {value}")).unwrap();
-            copy.put("a", value).attributes(source).await.unwrap();
+            replica.put("a", value).attributes(source).await.unwrap();
         }
         let result = mirror(&new, &[&behind, &current]).restore().await;
         if is_known {
@@ -96,41 +96,41 @@ async fn restore_copies_of_the_same_second_need_consent() {
 }
 
 /// Checks that a restore is refused for `reason`, and returns the keys if it is forced.
-async fn restore_incomplete(copy: &Store, reason: &str) -> Vec<String> {
+async fn restore_incomplete(replica: &Store, reason: &str) -> Vec<String> {
     let new = memory();
-    let error = mirror(&new, &[copy]).restore().await.unwrap_err();
+    let error = mirror(&new, &[replica]).restore().await.unwrap_err();
     assert!(error.message().contains(reason), "{error}");
     assert_eq!(new.list("").all().await.unwrap(), []);
-    mirror(&new, &[copy]).plan_restore().await.unwrap().allow_incomplete().run().await.unwrap();
+    mirror(&new, &[replica]).plan_restore().await.unwrap().allow_incomplete().run().await.unwrap();
     keys(&new).await
 }
 
 #[tokio::test]
-async fn restore_copy_without_a_pass_needs_consent() {
-    let (primary, copy) = (memory(), memory());
+async fn restore_replica_without_a_pass_needs_consent() {
+    let (primary, replica) = (memory(), memory());
     primary.put("earlier", "1").await.unwrap();
-    let mirror = open(&primary, &copy).await;
+    let mirror = open(&primary, &replica).await;
     mirror.store().put("later", "1").await.unwrap();
     mirror.store().flush().await.unwrap();
-    assert_eq!(restore_incomplete(&copy, "no sync").await, ["later"]);
+    assert_eq!(restore_incomplete(&replica, "no sync").await, ["later"]);
 }
 
 #[tokio::test]
-async fn restore_copy_that_lost_values_needs_consent() {
-    let [_, copy, _] = complete_mirror().await;
-    copy.delete("b").await.unwrap();
-    assert_eq!(restore_incomplete(&copy, "2 of the 3 keys").await, ["a", "c"]);
+async fn restore_replica_that_lost_values_needs_consent() {
+    let [_, replica, _] = complete_mirror().await;
+    replica.delete("b").await.unwrap();
+    assert_eq!(restore_incomplete(&replica, "2 of the 3 keys").await, ["a", "c"]);
 }
 
 #[tokio::test]
-async fn restore_copy_without_attributes_needs_consent() {
-    let [primary, copy, other] = complete_mirror().await;
+async fn restore_replica_without_attributes_needs_consent() {
+    let [primary, replica, other] = complete_mirror().await;
     primary.delete("b").await.unwrap();
-    mirror(&primary, &[&copy, &other]).open().await.unwrap().run().await.unwrap();
+    mirror(&primary, &[&replica, &other]).open().await.unwrap().run().await.unwrap();
     for key in ["a", "b", "c"] {
-        copy.put(key, text(&copy, key).await.unwrap()).await.unwrap();
+        replica.put(key, text(&replica, key).await.unwrap()).await.unwrap();
     }
-    assert_eq!(restore_incomplete(&copy, "lost their attributes").await, ["a", "c"]);
+    assert_eq!(restore_incomplete(&replica, "lost their attributes").await, ["a", "c"]);
 }
 
 #[tokio::test]

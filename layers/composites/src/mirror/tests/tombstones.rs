@@ -22,8 +22,8 @@ async fn put_and_delete(mirror: &MirrorStore, key: &str) {
 
 #[tokio::test]
 async fn bucket_keeps_only_tombstones_of_reusable_keys() {
-    let (primary, copy) = (memory(), Store::new(ContentVersions::new(Memory::new())));
-    let mirror = open(&primary, &copy).await;
+    let (primary, replica) = (memory(), Store::new(ContentVersions::new(Memory::new())));
+    let mirror = open(&primary, &replica).await;
     let set_floor = async |slot: u64| {
         let root = Root::at(Cursor { slot, ..Cursor::default() }, 0);
         let root = versioned::encode(FORMAT, &root).unwrap();
@@ -37,7 +37,7 @@ async fn bucket_keeps_only_tombstones_of_reusable_keys() {
         assert!(mirror.run().await.unwrap().is_complete());
         let mut exists = Vec::new();
         for key in keys {
-            exists.push(copy.head(key).await.unwrap().is_some());
+            exists.push(replica.head(key).await.unwrap().is_some());
         }
         exists
     };
@@ -55,24 +55,25 @@ async fn bucket_keeps_only_tombstones_of_reusable_keys() {
 
 #[tokio::test]
 async fn key_that_always_fails_keeps_no_tombstone() {
-    let (primary, copy) = (memory(), memory());
-    let mirror = open(&primary, &copy).await;
-    copy.put("foreign", "v").await.unwrap();
+    let (primary, replica) = (memory(), memory());
+    let mirror = open(&primary, &replica).await;
+    replica.put("foreign", "v").await.unwrap();
     put_and_delete(&mirror, "k").await;
     for _ in 0..2 {
-        assert!(copy.head("k").await.unwrap().is_some());
+        assert!(replica.head("k").await.unwrap().is_some());
         assert_eq!(mirror.run().await.unwrap().failed, 1);
     }
-    assert_eq!(copy.head("k").await.unwrap(), None);
+    assert_eq!(replica.head("k").await.unwrap(), None);
     // Failover reads and restores must not trust this replica.
     assert!(!mirror.replicas[0].is_complete().await.unwrap() && !mirror.status().await[0].is_complete());
 }
 
 #[tokio::test(start_paused = true)]
 async fn key_that_always_fails_starts_no_further_sync() {
-    let (primary, copy, calls) = (memory().with_environment(paused_environment()), memory(), Metrics::new());
-    let mirror = open(&primary.layer(calls.clone()), &copy).await;
-    copy.put("foreign", "other").await.unwrap();
+    let (primary, replica, calls) =
+        (memory().with_environment(paused_environment()), memory(), Metrics::new());
+    let mirror = open(&primary.layer(calls.clone()), &replica).await;
+    replica.put("foreign", "other").await.unwrap();
     let before = calls.snapshot();
     // No other task runs in the meantime, so the process forgets the last keys.
     for key in (0..1_100).map(|key| key.to_string()).chain(["foreign".to_owned()]) {
@@ -82,7 +83,7 @@ async fn key_that_always_fails_starts_no_further_sync() {
     let status = &mirror.status().await[0];
     assert_eq!((status.needs_pass, status.due_keys), (false, 1));
     assert_eq!(calls.snapshot().since(&before).requests(OperationKind::List), 1);
-    copy.delete("foreign").await.unwrap();
+    replica.delete("foreign").await.unwrap();
     sleep(Duration::from_secs(120)).await;
-    assert_eq!(text(&copy, "foreign").await.unwrap(), "v");
+    assert_eq!(text(&replica, "foreign").await.unwrap(), "v");
 }

@@ -13,7 +13,7 @@ use tokio::{
     task::{AbortHandle, JoinSet},
 };
 
-use super::{copy::Replica, due_keys::PAUSES, options::MirrorOptions, own_write::OwnWrite};
+use super::{due_keys::PAUSES, options::MirrorOptions, own_write::OwnWrite, replica::Replica};
 use crate::pass::MAX_CONCURRENT_KEYS;
 
 /// The time for which a flush leaves the due keys to the task of another runtime, which may be idle.
@@ -23,7 +23,7 @@ const MAX_CONTINUED_CALLS: usize = 64;
 
 /// A replica, and the task that keeps it up to date. The task ends when this is dropped.
 #[derive(Debug)]
-pub(super) struct CopyTask {
+pub(super) struct ReplicationTask {
     pub(super) replica: Arc<Replica>,
     task: Mutex<Option<AbortOnDrop>>,
     continued: Mutex<JoinSet<()>>,
@@ -38,7 +38,7 @@ impl Drop for AbortOnDrop {
     }
 }
 
-impl CopyTask {
+impl ReplicationTask {
     pub(super) fn new(replica: Arc<Replica>) -> Self {
         Self { replica, task: Mutex::default(), continued: Mutex::default() }
     }
