@@ -44,7 +44,7 @@ pub use leasehold_formats::snapshots::{
     CATALOG as SNAPSHOT_CATALOG, HISTORY as SNAPSHOT_HISTORY, UNFINISHED_RESTORE,
 };
 pub use lifetime::check_outlasts;
-pub use membership::{MARK_BYTES, MEMBER_RECORD, Membership, Phase, is_mark_content};
+pub use membership::{MEMBER_RECORD, Membership, PLACEHOLDER_BYTES, Phase, is_placeholder_content};
 pub use origin::Origin;
 pub use refusal::{Archived, Refusal};
 pub use role::{Kind, Role};

@@ -145,7 +145,7 @@ async fn failed_combined_member_stops_only_its_own_keys() {
 
 // The names of the attributes of marks depend on the number of combined stores in the cold one.
 #[tokio::test]
-async fn failed_combined_cold_store_exposes_no_mark() {
+async fn failed_combined_cold_store_exposes_no_stub() {
     for layer in ["", "[[layer]]\nnamespace = { name = \"app\" }"] {
         let host = Host::new();
         let outer = TIERED.replace("fs:a", "fs:hot").replace("fs:b?durable=false", "cold.toml");
@@ -251,7 +251,7 @@ async fn region_keeps_the_record_of_its_layers_itself() {
 }
 
 #[tokio::test]
-async fn hot_store_alone_returns_no_mark() {
+async fn hot_store_alone_returns_no_stub() {
     let host = Host::new();
     let opened = host.open(TIERED).await;
     let same_size = "x".repeat(42);

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use leasehold_core::{
     ErrorKind, Key, Result,
-    safety::{InternalFolder, is_mark_content},
+    safety::{InternalFolder, is_placeholder_content},
 };
 use leasehold_formats::{locks, log, namespace_of, snapshots::CATALOG};
 use rustix::fs::{self, AtFlags, FallocateFlags};
@@ -43,7 +43,7 @@ pub(crate) fn is_record(key: &Key) -> bool {
 /// Returns whether a write may use the reserve: a record, or what a tier run needs to free space.
 pub(crate) fn may_use_reserve(key: &Key, value: &[u8]) -> bool {
     is_record(key)
-        || is_mark_content(value)
+        || is_placeholder_content(value)
         || value.len() as u64 <= RESERVED_BYTES && InternalFolder::Leasehold.contains(key)
 }
 

@@ -14,7 +14,7 @@ use crate::{open_flags::OPEN_DIR, root::Root, system, xattr};
 const NAME: &str = "user.leasehold.synced";
 
 /// The size of a mark. It fits into an inode of ext4, and so needs no block.
-const MARK_BYTES: usize = 32;
+const PLACEHOLDER_BYTES: usize = 32;
 
 /// Reads and writes the marks of one store.
 #[derive(Clone, Copy, Debug)]
@@ -40,7 +40,7 @@ impl SyncMarks {
 
     /// Returns whether `directory`, whose identity is `id`, has a valid mark.
     pub(crate) fn is_set(self, directory: BorrowedFd<'_>, id: (u64, u64)) -> bool {
-        xattr::get(directory, NAME, MARK_BYTES).is_ok_and(|mark| mark == self.mark(id))
+        xattr::get(directory, NAME, PLACEHOLDER_BYTES).is_ok_and(|mark| mark == self.mark(id))
     }
 
     /// Marks `directory`, whose identity is `id`.

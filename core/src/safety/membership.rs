@@ -13,7 +13,7 @@ pub const MEMBER_RECORD: &str = "composite";
 /// The name of the empty value beside an encoded record, which shows that the store lacks values.
 const PART_MARKER: &str = "partial";
 /// The size of stubs and tombstones in bytes.
-pub const MARK_BYTES: u64 = 42;
+pub const PLACEHOLDER_BYTES: u64 = 42;
 
 /// The state of a combined store. It never goes back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -182,7 +182,7 @@ impl Membership {
         let Some(record) = store.get(key).await? else { return Ok(()) };
         let record = record.bytes().await?;
         let part = match Json::<Self>::from_bytes(&record) {
-            Ok(member) if !member.is_current() || !member.has_marks() => return Ok(()),
+            Ok(member) if !member.is_current() || !member.has_placeholders() => return Ok(()),
             Ok(member) => member.to_string(),
             // Behind `Verify`, the role is unreadable, but an outer combined store would still
             // misread the attributes of the values.
@@ -288,7 +288,7 @@ impl Membership {
     }
 
     /// Returns `true` if the store can have stubs or tombstones among its values.
-    pub fn has_marks(&self) -> bool {
+    pub fn has_placeholders(&self) -> bool {
         !matches!(self.role, Role::Primary | Role::Cold) && self.kind() != Some(Kind::Route)
     }
 
@@ -327,10 +327,10 @@ async fn has_outer_records(store: &Store) -> Result<bool> {
 }
 
 /// Returns `true` for the content of a stub or a tombstone.
-pub fn is_mark_content(content: &[u8]) -> bool {
+pub fn is_placeholder_content(content: &[u8]) -> bool {
     match content.strip_prefix(b"leasehold-mark/") {
         Some([b'1' | b'2', b' ', digits @ .., b'\n']) => {
-            content.len() as u64 == MARK_BYTES && digits.iter().all(u8::is_ascii_hexdigit)
+            content.len() as u64 == PLACEHOLDER_BYTES && digits.iter().all(u8::is_ascii_hexdigit)
         }
         _ => false,
     }

@@ -4,7 +4,8 @@ use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Entry, Error, Key, Result, Store,
     safety::{
-        FOLDER, Identity, LayerRecord, MEMBER_RECORD, Membership, Role, SNAPSHOT_HISTORY, is_mark_content,
+        FOLDER, Identity, LayerRecord, MEMBER_RECORD, Membership, Role, SNAPSHOT_HISTORY,
+        is_placeholder_content,
     },
 };
 
@@ -46,7 +47,7 @@ pub async fn check_detach(store: &Store) -> Result<()> {
         _ if member.is_replaced() => {
             "it can lack newer values; see --release in `leasehold migrate --help`".into()
         }
-        Role::Hot => match first_mark(store).await? {
+        Role::Hot => match first_placeholder(store).await? {
             Some(key) => {
                 format!("values such as {key:?} are in the cold store; name the stack file that has both")
             }
@@ -60,7 +61,7 @@ pub async fn check_detach(store: &Store) -> Result<()> {
         },
         _ if !member.is_current() || !has_keys(store).await? => return Ok(()),
         // A move can leave tombstones, which would become values.
-        Role::Store(1) if has_all_partitions(store).await? && first_mark(store).await?.is_none() => return Ok(()),
+        Role::Store(1) if has_all_partitions(store).await? && first_placeholder(store).await?.is_none() => return Ok(()),
         Role::Cold => {
             "the hot store may need its values; see --read-only in `leasehold tier recover --help`".into()
         }
@@ -97,12 +98,12 @@ pub(crate) async fn erase_records(store: &Store) -> Result<()> {
     store.flush().await
 }
 
-async fn first_mark(store: &Store) -> Result<Option<Key>> {
+async fn first_placeholder(store: &Store) -> Result<Option<Key>> {
     let mut entries = store.list("").all().stream();
     while let Some(Entry { key, metadata, .. }) = entries.try_next().await? {
         if may_be_stub(&metadata)
             && let Some(object) = store.get(&key).await?
-            && (is_emptied_stub(&object.metadata) || is_mark_content(&object.bytes().await?))
+            && (is_emptied_stub(&object.metadata) || is_placeholder_content(&object.bytes().await?))
         {
             return Ok(Some(key));
         }

@@ -29,7 +29,7 @@ mod report;
 mod restore;
 mod restore_values;
 mod shared_gate;
-mod source_mark;
+mod source_attribute;
 mod status;
 mod store;
 #[cfg(test)]
@@ -64,7 +64,7 @@ pub use pass::MirrorStats;
 pub(crate) use replica::Scope;
 pub use restore::RestorePlan;
 pub use restore_values::RestoreStats;
-pub(crate) use source_mark::is_copy_or_tombstone;
+pub(crate) use source_attribute::is_copy_or_tombstone;
 pub use status::CopyStatus;
 pub use store::MirrorStore;
 pub use verify::MirrorCheck;

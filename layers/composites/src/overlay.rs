@@ -4,7 +4,7 @@
 //! decides about each key for which it has a value or a tombstone. No process writes to the old
 //! one.
 
-mod bare_marks;
+mod bare_tombstones;
 mod copy;
 mod list;
 mod tombstones;
@@ -18,9 +18,11 @@ use leasehold_core::{
     Version, safety::Phase,
 };
 
-use crate::{marks::MARK_BYTES, phase_record::PhaseRecord, reserved_attributes::ReservedAttributes};
+use crate::{
+    phase_record::PhaseRecord, placeholders::PLACEHOLDER_BYTES, reserved_attributes::ReservedAttributes,
+};
 
-use bare_marks::{check_object, check_stored, may_be_bare_mark};
+use bare_tombstones::{check_object, check_stored, may_be_bare_tombstone};
 pub(crate) use list::EntryPair;
 pub(crate) use version_tags::VersionTags;
 
@@ -125,7 +127,7 @@ impl Overlay {
             // The object is changed in place, because moving it costs more than everything else
             // here.
             Ok(GetResult::Found(object)) => {
-                if may_be_bare_mark(&object.metadata) {
+                if may_be_bare_tombstone(&object.metadata) {
                     Box::pin(check_object(&*self.new, key, object)).await?;
                 }
                 let metadata = &mut object.metadata;
@@ -183,7 +185,7 @@ impl Overlay {
 
     /// Returns `false` if the size of an entry of the new store shows that it is no tombstone.
     pub(crate) fn may_be_tombstone(&self, entry: &Entry) -> bool {
-        entry.metadata.size == MARK_BYTES || !self.has_exact_sizes
+        entry.metadata.size == PLACEHOLDER_BYTES || !self.has_exact_sizes
     }
 
     /// Returns `true` if an entry of the old store is a tombstone.
@@ -191,7 +193,7 @@ impl Overlay {
     /// The old store was the new one before. If it has no conditional deletes, its tombstones
     /// remain.
     pub(crate) async fn is_old_tombstone(&self, entry: &Entry) -> Result<bool> {
-        if entry.metadata.size != MARK_BYTES {
+        if entry.metadata.size != PLACEHOLDER_BYTES {
             return Ok(false);
         }
         let stored = self.old.head(&entry.key).await?;

@@ -2,7 +2,7 @@
 
 use leasehold_core::{Attributes, Error, Metadata, Result, Version};
 
-use crate::{marks::MARK_BYTES, reserved_keys::ReservedKeys};
+use crate::{placeholders::PLACEHOLDER_BYTES, reserved_keys::ReservedKeys};
 
 /// The size of the attributes that a combined store needs for itself, in bytes.
 pub(crate) const ATTRIBUTE_BYTES: usize = 256;
@@ -54,8 +54,8 @@ impl ReservedAttributes {
     /// Returns the attribute that makes a value a mark, if the value also has the size of one.
     ///
     /// `cp -a` overwrites an existing file in place, so a value can have the attribute of a mark.
-    pub(crate) fn of_mark<'a>(&self, metadata: &'a Metadata, name: &str) -> Option<&'a str> {
-        self.get(&metadata.attributes, name).filter(|_| metadata.size == MARK_BYTES)
+    pub(crate) fn of_placeholder<'a>(&self, metadata: &'a Metadata, name: &str) -> Option<&'a str> {
+        self.get(&metadata.attributes, name).filter(|_| metadata.size == PLACEHOLDER_BYTES)
     }
 
     /// Returns `attributes` with one more.
@@ -117,7 +117,7 @@ impl ReservedAttributes {
 
     /// Returns `true` if the value is a tombstone.
     pub(crate) fn is_tombstone(&self, metadata: &Metadata) -> bool {
-        self.of_mark(metadata, TOMBSTONE).is_some()
+        self.of_placeholder(metadata, TOMBSTONE).is_some()
     }
 }
 

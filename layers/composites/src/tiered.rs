@@ -4,7 +4,6 @@ mod adapter;
 mod change;
 mod cold_name;
 mod gates;
-mod mark;
 mod mover;
 mod outer_records;
 mod pass;
@@ -14,6 +13,7 @@ mod promotion;
 mod read_record;
 mod slot;
 mod spill;
+mod stub;
 mod sweep;
 mod tally;
 #[cfg(test)]
@@ -43,10 +43,10 @@ use tiers::Tiers;
 pub use change::{TierChange, TierChangeReport};
 pub(crate) use cold_name::is_cold_key;
 pub(crate) use gates::GATE as TIER_GATE;
-pub(crate) use mark::is_emptied_stub;
 pub use pass::TierPassOptions;
 pub use pass_record::{TierPass, TieringStats};
 pub(crate) use slot::may_be_stub;
+pub(crate) use stub::is_emptied_stub;
 pub use usage::TierUsage;
 
 /// The settings and the roles in the records of the two stores.

@@ -11,7 +11,9 @@ use std::{
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
     Error, ErrorKind, Key, Result, Store,
-    safety::{Frame, InternalFolder, KeyId, LayerRecord, RecordedFrames, SNAPSHOT_HISTORY, is_mark_content},
+    safety::{
+        Frame, InternalFolder, KeyId, LayerRecord, RecordedFrames, SNAPSHOT_HISTORY, is_placeholder_content,
+    },
     transfer::SharedStep,
 };
 use leasehold_formats::mirror::MULTI_PRIMARY_MAGIC;
@@ -242,7 +244,7 @@ impl FrameGuard {
     /// Checks that a value that begins with `start` has the frames and the key of its namespace.
     fn check_put(&self, key: &Key, start: &[u8]) -> Result<()> {
         // A combined store in the program writes these, which have no plain text.
-        let is_own_form = is_mark_content(start) || start.starts_with(MULTI_PRIMARY_MAGIC.as_bytes());
+        let is_own_form = is_placeholder_content(start) || start.starts_with(MULTI_PRIMARY_MAGIC.as_bytes());
         let Some(record) = self.known().filter(|_| !is_own_form) else { return Ok(()) };
         let has = |layer: &String| {
             self.own.frames.layers.contains(layer) || Frame::nested(start).any(|it| it.name() == layer)

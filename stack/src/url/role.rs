@@ -15,8 +15,8 @@ use leasehold_core::{
     Attributes, BoxFuture, Error, ErrorKind, GetOptions, GetResult, Key, Metadata, Prefix, Result,
     StorageAdapter, Store,
     safety::{
-        Announcement, FOLDER, InternalFolder, Kind, MARK_BYTES, Membership, Phase, Role, UNFINISHED_RESTORE,
-        is_mark_content,
+        Announcement, FOLDER, InternalFolder, Kind, Membership, PLACEHOLDER_BYTES, Phase, Role,
+        UNFINISHED_RESTORE, is_placeholder_content,
     },
 };
 use leasehold_formats::atomic;
@@ -56,7 +56,7 @@ impl Effect {
             _ if membership.is_replaced() => Self::Old,
             Role::Hot => Self::Hot,
             Role::New if membership.phase() == Phase::Active => Self::Unfilled,
-            _ if membership.has_marks() => Self::WithTombstones,
+            _ if membership.has_placeholders() => Self::WithTombstones,
             _ => Self::Plain,
         }
     }
@@ -367,7 +367,7 @@ impl Member {
 
     /// Returns the meaning of a stored value. `content` is the value, if the caller has read it.
     async fn interpret(&self, key: &Key, metadata: &Metadata, content: Option<&[u8]>) -> Result<Stored> {
-        if !may_be_mark(metadata) || content.is_some_and(|content| !is_mark_content(content)) {
+        if !may_be_placeholder(metadata) || content.is_some_and(|content| !is_placeholder_content(content)) {
             return Ok(Stored::Value);
         }
         let role = self.role().await?;
@@ -388,29 +388,33 @@ impl Member {
         } else if has("tombstone") {
             Stored::Tombstone
         } else if has("cold") {
-            Stored::Mark
-        } else if names().next().is_some() || content.is_none() && !self.has_content_of_mark(key).await? {
+            Stored::Placeholder
+        } else if names().next().is_some()
+            || content.is_none() && !self.has_content_of_placeholder(key).await?
+        {
             Stored::Value
         } else if matches!(role, Effect::Hot | Effect::Recovering) {
             // A clone of the files has lost the attributes.
-            Stored::Mark
+            Stored::Placeholder
         } else {
             Stored::Tombstone
         })
     }
 
-    async fn has_content_of_mark(&self, key: &Key) -> Result<bool> {
+    async fn has_content_of_placeholder(&self, key: &Key) -> Result<bool> {
         match self.inner.get(key, GetOptions::default()).await?.found() {
-            Some(object) if object.metadata.size == MARK_BYTES => Ok(is_mark_content(&object.bytes().await?)),
+            Some(object) if object.metadata.size == PLACEHOLDER_BYTES => {
+                Ok(is_placeholder_content(&object.bytes().await?))
+            }
             _ => Ok(false),
         }
     }
 }
 
 /// Returns `true` for a value that can be a tombstone, a stub, or a stub that has lost its content.
-fn may_be_mark(metadata: &Metadata) -> bool {
+fn may_be_placeholder(metadata: &Metadata) -> bool {
     let is_reserved = |(name, _): (&str, _)| name.starts_with(Attributes::RESERVED_PREFIX);
-    metadata.size == MARK_BYTES || metadata.size == 0 && metadata.attributes.iter().any(is_reserved)
+    metadata.size == PLACEHOLDER_BYTES || metadata.size == 0 && metadata.attributes.iter().any(is_reserved)
 }
 
 /// The meaning of a value in an underlying store.
@@ -418,7 +422,7 @@ fn may_be_mark(metadata: &Metadata) -> bool {
 enum Stored {
     Value,
     /// The value is in a cold store.
-    Mark,
+    Placeholder,
     /// The key was deleted.
     Tombstone,
 }

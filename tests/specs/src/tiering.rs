@@ -17,13 +17,13 @@ enum Mutation {
     /// All versions of a key have the same name in the cold store.
     OneNameForAllVersions,
     /// A stub replaces whatever is in the hot store.
-    UnconditionalMark,
+    UnconditionalStub,
     /// A conflict is returned without a look whether the value was moved.
     NoLookAfterConflict,
     /// A mover whose stub conflicts deletes the value that it stored.
     LoserDeletes,
     /// The sweep deletes all values that have no stub.
-    SweepWithoutMark,
+    SweepWithoutStub,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -31,7 +31,7 @@ enum Hot {
     Absent,
     Value(Version),
     /// The version of the stub, and the one of the value.
-    Mark(Version, Version),
+    Stub(Version, Version),
 }
 
 impl Hot {
@@ -39,7 +39,7 @@ impl Hot {
     fn stored(self) -> Option<Version> {
         match self {
             Self::Absent => None,
-            Self::Value(version) | Self::Mark(version, _) => Some(version),
+            Self::Value(version) | Self::Stub(version, _) => Some(version),
         }
     }
 
@@ -47,7 +47,7 @@ impl Hot {
     fn visible(self) -> Option<Version> {
         match self {
             Self::Absent => None,
-            Self::Value(version) | Self::Mark(_, version) => Some(version),
+            Self::Value(version) | Self::Stub(_, version) => Some(version),
         }
     }
 }
@@ -74,7 +74,7 @@ enum Caller {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Call {
     StoreCold(Version),
-    Mark(Version),
+    Stub(Version),
     DeleteCold(Version),
 }
 
@@ -130,13 +130,13 @@ impl TieredModel {
         match call {
             Call::StoreCold(version) => _ = state.cold.insert(self.name(version), version),
             Call::DeleteCold(name) => _ = state.cold.remove(&name),
-            Call::Mark(version) => {
-                let is_unconditional = self.mutation == Mutation::UnconditionalMark;
+            Call::Stub(version) => {
+                let is_unconditional = self.mutation == Mutation::UnconditionalStub;
                 if state.hot.stored() != Some(version) && !is_unconditional {
                     return false;
                 }
                 state.last_version += 1;
-                state.hot = Hot::Mark(state.last_version, version);
+                state.hot = Hot::Stub(state.last_version, version);
             }
         }
         true
@@ -157,7 +157,7 @@ impl TieredModel {
             Caller::Second(visible, stored) => (visible, stored),
             Caller::Look(version) => {
                 state.caller = match state.hot {
-                    Hot::Mark(stored, visible) if visible == version => Caller::Second(version, stored),
+                    Hot::Stub(stored, visible) if visible == version => Caller::Second(version, stored),
                     _ => self.end_with_conflict(state),
                 };
                 return;
@@ -187,7 +187,7 @@ impl TieredModel {
                 return (!is_late).then_some(());
             }
             Mover::Read(version) => Call::StoreCold(version),
-            Mover::Stored(version) => Call::Mark(version),
+            Mover::Stored(version) => Call::Stub(version),
             Mover::Conflicted(version) => Call::DeleteCold(self.name(version)),
         };
         if is_late {
@@ -202,7 +202,7 @@ impl TieredModel {
             }
             // The process stops, and its last call arrives late.
             _ if is_late => Mover::Idle,
-            Call::Mark(version) => match self.apply(state, call) {
+            Call::Stub(version) => match self.apply(state, call) {
                 false if self.mutation == Mutation::LoserDeletes => Mover::Conflicted(version),
                 _ => Mover::Idle,
             },
@@ -218,8 +218,8 @@ impl TieredModel {
     fn is_needed(&self, state: &State, name: Version) -> bool {
         match state.hot {
             Hot::Absent => false,
-            Hot::Value(version) => self.mutation != Mutation::SweepWithoutMark && self.name(version) == name,
-            Hot::Mark(_, version) => self.name(version) == name,
+            Hot::Value(version) => self.mutation != Mutation::SweepWithoutStub && self.name(version) == name,
+            Hot::Stub(_, version) => self.name(version) == name,
         }
     }
 }
@@ -298,7 +298,7 @@ impl Model for TieredModel {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always("callers read the last write", |model: &Self, state: &State| match state.hot {
-                Hot::Mark(_, version) => {
+                Hot::Stub(_, version) => {
                     state.cold.get(&model.name(version)) == Some(&version) && state.expected == Some(version)
                 }
                 hot => state.expected == hot.visible(),
@@ -324,10 +324,10 @@ fn model_without_mutation_loses_no_value() {
 fn model_detects_each_mutation() {
     for mutation in [
         Mutation::OneNameForAllVersions,
-        Mutation::UnconditionalMark,
+        Mutation::UnconditionalStub,
         Mutation::NoLookAfterConflict,
         Mutation::LoserDeletes,
-        Mutation::SweepWithoutMark,
+        Mutation::SweepWithoutStub,
     ] {
         assert!(explore(mutation).is_some(), "{mutation:?}");
     }

@@ -24,7 +24,7 @@ enum Mutation {
     /// Unused values are deleted immediately.
     NoGrace,
     /// A stub without attributes counts as a value.
-    DamagedMarkIsValue,
+    DamagedStubIsValue,
     /// The sweep ignores the owner in the name.
     AnyOwner,
 }
@@ -33,7 +33,7 @@ enum Mutation {
 enum Slot {
     Empty,
     Value(Version),
-    Mark(Version),
+    Stub(Version),
     Damaged(Version),
 }
 
@@ -41,7 +41,7 @@ impl Slot {
     fn version(self) -> Option<Version> {
         match self {
             Self::Empty => None,
-            Self::Value(version) | Self::Mark(version) | Self::Damaged(version) => Some(version),
+            Self::Value(version) | Self::Stub(version) | Self::Damaged(version) => Some(version),
         }
     }
 }
@@ -89,7 +89,7 @@ impl MistakesModel {
     fn sweep(&self, state: &mut State) -> Option<()> {
         let is_old = state.hot.generation < state.generation && self.0 != Mutation::NoGate;
         let is_damaged = matches!(state.hot.slot, Slot::Damaged(_));
-        if is_old || is_damaged && self.0 != Mutation::DamagedMarkIsValue {
+        if is_old || is_damaged && self.0 != Mutation::DamagedStubIsValue {
             return None;
         }
         if state.hot.generation == state.generation {
@@ -140,7 +140,7 @@ impl Model for MistakesModel {
             }
             (Action::Move, Slot::Value(version)) => {
                 state.cold.entry(version).or_insert(Grace::NotStarted);
-                state.hot.slot = Slot::Mark(version);
+                state.hot.slot = Slot::Stub(version);
             }
             (Action::Sweep, _) => self.sweep(&mut state)?,
             // The limit of the promise: an old copy that the deletion guard accepts must be noticed
@@ -159,11 +159,11 @@ impl Model for MistakesModel {
                 state.hot = state.backup.take()?;
                 state.expected = last.expected.filter(|version| last.cold.contains_key(version));
             }
-            (Action::LoseAttributes, Slot::Mark(version)) => state.hot.slot = Slot::Damaged(version),
+            (Action::LoseAttributes, Slot::Stub(version)) => state.hot.slot = Slot::Damaged(version),
             (Action::Recover, slot) => {
                 let latest = last.cold.keys().copied().rfind(|version| *version != FOREIGN)?;
                 if Some(latest) > slot.version() || slot == Slot::Damaged(latest) {
-                    state.hot.slot = Slot::Mark(latest);
+                    state.hot.slot = Slot::Stub(latest);
                 }
                 advance(&mut state)?;
             }
@@ -196,7 +196,7 @@ fn model_without_mutation_loses_no_value() {
 
 #[test]
 fn model_detects_each_mutation() {
-    for mutation in [Mutation::NoGate, Mutation::NoGrace, Mutation::DamagedMarkIsValue, Mutation::AnyOwner] {
+    for mutation in [Mutation::NoGate, Mutation::NoGrace, Mutation::DamagedStubIsValue, Mutation::AnyOwner] {
         assert!(explore(mutation).is_some(), "{mutation:?}");
     }
 }

@@ -8,12 +8,12 @@ pub(super) struct Search<'a> {
     pub(super) world: &'a mut World,
     missing: Values,
     /// A key whose value was the mark of a combined store.
-    exposed_mark: Option<String>,
+    exposed_stub: Option<String>,
 }
 
 impl<'a> Search<'a> {
     pub(super) fn new(world: &'a mut World, wanted: Values) -> Self {
-        Self { world, missing: wanted, exposed_mark: None }
+        Self { world, missing: wanted, exposed_stub: None }
     }
 
     /// Reads all values of a store.
@@ -69,7 +69,7 @@ impl<'a> Search<'a> {
     fn found(&mut self, key: &str, value: &str) {
         self.missing.retain(|wanted, latest| (wanted.as_str(), latest.as_str()) != (key, value));
         if value.starts_with("leasehold-mark/") {
-            self.exposed_mark = Some(key.to_owned());
+            self.exposed_stub = Some(key.to_owned());
         }
     }
 
@@ -84,6 +84,6 @@ impl<'a> Search<'a> {
     /// Also fails if a store has returned a mark as a value.
     pub(super) fn result(&self) -> Result<(), String> {
         self.missing()?;
-        self.exposed_mark.as_ref().map_or(Ok(()), |key| Err(format!("the value of {key:?} is a mark")))
+        self.exposed_stub.as_ref().map_or(Ok(()), |key| Err(format!("the value of {key:?} is a mark")))
     }
 }

@@ -16,8 +16,8 @@ use super::{
     record::{Content, Dot, Record},
 };
 use crate::{
-    marks::is_mark_content,
     mirror::{CircuitBreaker, DueKeys, is_copy_or_tombstone},
+    placeholders::is_placeholder_content,
     reserved_attributes::ReservedAttributes,
 };
 
@@ -115,7 +115,7 @@ impl Region {
             return Ok(Stored { record: format::decode(&bytes)?, ..stored });
         }
         // A tombstone can have lost its attributes.
-        if is_mark_content(&bytes) {
+        if is_placeholder_content(&bytes) {
             return Ok(stored);
         }
         self.attributes.remove_from(&mut attributes);

@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 
 use super::{copy::CopyStats, stores::Stores};
 use crate::{
-    marks::{MARK_BYTES, is_mark},
     pass::visit_all,
+    placeholders::{PLACEHOLDER_BYTES, is_placeholder},
 };
 
 /// The conditions under which a migration can end.
@@ -88,16 +88,17 @@ impl Stores {
             }
             let is_bare = |stored: Metadata| {
                 let mut names = stored.attributes.iter().map(|(name, _)| name);
-                stored.size == MARK_BYTES && !names.any(|name| name.starts_with(Attributes::RESERVED_PREFIX))
+                stored.size == PLACEHOLDER_BYTES
+                    && !names.any(|name| name.starts_with(Attributes::RESERVED_PREFIX))
             };
             if !self.overlay.new.head(&entry.key).await?.is_some_and(is_bare) {
                 return Ok(());
             }
             let stored = self.overlay.new.get(&entry.key, GetOptions::default()).await?.found();
-            let Some(object) = stored.filter(|object| object.metadata.size == MARK_BYTES) else {
+            let Some(object) = stored.filter(|object| object.metadata.size == PLACEHOLDER_BYTES) else {
                 return Ok(());
             };
-            if !is_mark(&object.bytes().await?) {
+            if !is_placeholder(&object.bytes().await?) {
                 return Ok(());
             }
             let message = format!(

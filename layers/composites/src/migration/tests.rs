@@ -163,7 +163,7 @@ async fn value_that_was_changed_after_the_end_is_not_replaced() {
 
 /// The value still has the mark of the first migration.
 #[tokio::test]
-async fn next_migration_ignores_the_marks_of_the_last_one() {
+async fn next_migration_ignores_the_tombstones_of_the_last_one() {
     let (old, new) = stores(&["a"]).await;
     let first = open(&old, &new).await;
     first.copy().await.unwrap();

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use leasehold_core::{ErrorKind, Key, Result, Version};
 
-use super::{replica::Replica, source_mark::Stored};
+use super::{replica::Replica, source_attribute::Stored};
 use crate::same_value::read_digest;
 
 /// The bytes that some replicas have for a write.

@@ -9,10 +9,10 @@ use leasehold_formats::{log::BLOCKS, snapshots};
 
 use super::{
     replica::{CopyRules, Replica},
-    source_mark::Stored,
+    source_attribute::Stored,
 };
 use crate::{
-    marks::{MARK_BYTES, is_mark},
+    placeholders::{PLACEHOLDER_BYTES, is_placeholder},
     reserved_keys::FOLDER,
     same_value::{has_same_content, read_digest},
 };
@@ -90,13 +90,13 @@ impl Replica {
 
     /// Returns `true` if a value of this size in the replica is a tombstone without its attribute.
     pub(super) async fn is_bare_tombstone(&self, key: &Key, size: u64) -> Result<bool> {
-        if size != MARK_BYTES {
+        if size != PLACEHOLDER_BYTES {
             return Ok(false);
         }
         let Some(object) = self.store.get(key, GetOptions::default()).await?.found() else {
             return Ok(false);
         };
-        Ok(is_mark(&object.bytes().await?))
+        Ok(is_placeholder(&object.bytes().await?))
     }
 
     /// Checks that `key` is not in an underlying store of another combined store, whose prefix is

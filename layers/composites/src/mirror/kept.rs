@@ -8,7 +8,7 @@ use leasehold_core::{
     safety::{InternalFolder, Kept, KeptValues},
 };
 
-use super::{replica::Replica, source_mark::Stored};
+use super::{replica::Replica, source_attribute::Stored};
 
 /// A value that was deleted or overwritten in a replica, without proof that a caller had replaced
 /// it.

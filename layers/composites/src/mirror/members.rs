@@ -11,7 +11,7 @@ use super::{
     link::Link,
     replica::Replica,
     restore::{RestorePlan, active_record},
-    source_mark::is_copy_or_tombstone,
+    source_attribute::is_copy_or_tombstone,
 };
 use crate::{
     agreement::{Member, MemberChange, Record, caller_keys, find, has_keys, release},

@@ -24,9 +24,9 @@ use super::{
     references::may_be_final,
     replica::{Copied, CopyRules, Replica},
     report::PassReport,
-    source_mark::{Stored, absent_at, found_tombstone, with_absent_at},
+    source_attribute::{Stored, absent_at, found_tombstone, with_absent_at},
 };
-use crate::{marks::mark_body, same_value::starts_with};
+use crate::{placeholders::placeholder_body, same_value::starts_with};
 
 /// The progress or the result of [`MirrorStore::run`](super::MirrorStore::run).
 ///
@@ -307,7 +307,9 @@ impl Pass<'_> {
                     let tombstone = found_tombstone(self.scans, &replica.attributes);
                     let options = PutOptions::from(Precondition::Matches(version))
                         .attributes(with_absent_at(tombstone, time, &replica.attributes));
-                    gate.put(key, mark_body(&replica.environment), options, Evidence::NoValue).await.map(drop)
+                    gate.put(key, placeholder_body(&replica.environment), options, Evidence::NoValue)
+                        .await
+                        .map(drop)
                 }
             };
         match result {

@@ -11,7 +11,7 @@ use leasehold_core::{
     ListOptions, Object, Result, StorageAdapter, Version,
 };
 
-use super::{replica::Replica, source_mark::Stored};
+use super::{replica::Replica, source_attribute::Stored};
 
 /// The number of requests that a list sends at the same time.
 const MAX_CONCURRENT_REQUESTS: usize = 16;

@@ -28,9 +28,11 @@ use super::{
     own_write::OwnWrite,
     references::UsedData,
     shared_gate::SharedGate,
-    source_mark::{Stored, copy_attributes, with_absent_at, with_read_time},
+    source_attribute::{Stored, copy_attributes, with_absent_at, with_read_time},
 };
-use crate::{marks::mark_body, reserved_attributes::ReservedAttributes, reserved_keys::ReservedKeys};
+use crate::{
+    placeholders::placeholder_body, reserved_attributes::ReservedAttributes, reserved_keys::ReservedKeys,
+};
 
 /// The number of times that copying a key starts over because another process copied it.
 const MAX_ATTEMPTS: usize = 16;
@@ -391,7 +393,7 @@ impl Replica {
                 let had_value = is_kept || matches!(replaced, Replaced::Copy(_));
                 let effect = if had_value { Copied::Deleted { is_kept } } else { Copied::Unchanged };
                 let attributes = with_absent_at(self.attributes.tombstone(), rules.read_at, &self.attributes);
-                (effect, mark_body(&self.environment), attributes)
+                (effect, placeholder_body(&self.environment), attributes)
             }
         };
         let mut options = PutOptions::from(condition).attributes(attributes);

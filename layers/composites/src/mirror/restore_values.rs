@@ -15,7 +15,7 @@ use super::{
     contents::intact_contents,
     index::fingerprint,
     replica::Replica,
-    source_mark::{Stored, absent_at, read_time},
+    source_attribute::{Stored, absent_at, read_time},
     verify::MAX_REPORTED_KEYS,
 };
 use crate::{

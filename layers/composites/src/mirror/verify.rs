@@ -18,7 +18,7 @@ use super::{
     options::MirrorOptions,
     pairs::{Pair, visit_pairs},
     replica::{Copied, CopyRules, Replica},
-    source_mark::Stored,
+    source_attribute::Stored,
 };
 use crate::same_value::read_digest;
 
@@ -102,7 +102,8 @@ impl Replica {
             let is_file = |pair: &Pair| self.store.backend_of(&pair.key) == Backend::Other;
             let (files, others): (Vec<_>, Vec<_>) = unchanged.into_iter().partition(is_file);
             check.lock().compared += others.len() as u64;
-            visit_pairs(MAX_CONCURRENT_KEYS, files, |pair| self.check_mark(pair.key, all, check)).await?;
+            visit_pairs(MAX_CONCURRENT_KEYS, files, |pair| self.check_attribute(pair.key, all, check))
+                .await?;
             let check_key = |Pair { key, primary, stored }| async move {
                 let sizes = primary.iter().chain(&stored).map(|listed| listed.size).sum();
                 let _memory = memory.reserve(if let CheckMode::Versions = mode { 0 } else { sizes }).await;
@@ -134,7 +135,7 @@ impl Replica {
     }
 
     /// Compares an unchanged key only if the replica no longer shows that it is a copy.
-    async fn check_mark(&self, key: Key, all: &[Arc<Self>], check: &Mutex<MirrorCheck>) -> Result<()> {
+    async fn check_attribute(&self, key: Key, all: &[Arc<Self>], check: &Mutex<MirrorCheck>) -> Result<()> {
         if let Ok(Some(stored)) = self.store.head(&key).await
             && let Ok(Stored::Copy(_) | Stored::Tombstone(_)) = self.read_stored(stored)
         {

@@ -6,7 +6,7 @@ use leasehold_core::{GetOptions, GetResult, Key, Precondition, Result};
 
 use super::{
     Overlay,
-    bare_marks::{check_object, may_be_bare_mark},
+    bare_tombstones::{check_object, may_be_bare_tombstone},
 };
 use crate::put_copy::put_copy;
 
@@ -20,7 +20,7 @@ impl Overlay {
             return Ok(None);
         };
         // With the attribute of a copy, a tombstone that has lost its own would become a value.
-        if self.old_has_tombstones() && may_be_bare_mark(&object.metadata) {
+        if self.old_has_tombstones() && may_be_bare_tombstone(&object.metadata) {
             if self.new.head(key).await?.is_some() {
                 return Ok(None);
             }

@@ -5,7 +5,7 @@ use leasehold_core::{
 };
 
 use super::{KeyState, MAX_ATTEMPTS, OldStoreUse, Overlay};
-use crate::marks::mark_body;
+use crate::placeholders::placeholder_body;
 
 impl Overlay {
     pub(crate) async fn put(&self, key: &Key, body: Body, mut options: PutOptions) -> Result<Version> {
@@ -49,7 +49,7 @@ impl Overlay {
 
     pub(crate) async fn put_tombstone(&self, key: &Key, precondition: Precondition) -> Result<()> {
         let options = PutOptions::from(precondition).attributes(self.attributes.tombstone());
-        let version = self.new.put(key, mark_body(&self.environment), options).await?;
+        let version = self.new.put(key, placeholder_body(&self.environment), options).await?;
         // If a migration has ended in the meantime, no other process deletes this tombstone.
         if matches!(self.old_use, OldStoreUse::UntilEnd(_)) && matches!(self.uses_old().await, Ok(false)) {
             _ = self.delete_tombstone(key, version).await;

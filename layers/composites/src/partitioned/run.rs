@@ -322,14 +322,14 @@ impl PartitionedStore {
                 let starts =
                     is_primary && moves.iter().any(|(partitions, _)| partitions.contains(&partition));
                 let is_copied = starts || placement.source() == Some(index);
-                let is_mark = is_primary
+                let is_placeholder = is_primary
                     && placement.moved.is_some_and(ends)
                     && placement.overlay.has_conditional_delete()
                     && placement.overlay.tombstone_version(&entry).await?.is_some();
                 let mut stats = stats.lock();
                 stats.copied += u64::from(is_copied);
                 stats.deleted += u64::from(is_copied || placement.copied_from() == Some(index));
-                stats.deleted_marks += u64::from(is_mark);
+                stats.deleted_marks += u64::from(is_placeholder);
             }
         }
         Ok(())

@@ -17,7 +17,7 @@ use super::{
     table::{Assignment, Move, MovePhase, PARTITIONS, Table},
 };
 use crate::{
-    marks::mark_body,
+    placeholders::placeholder_body,
     reserved_attributes::ReservedAttributes,
     store_content::{keys, text},
 };
@@ -224,7 +224,7 @@ async fn process_advances_only_the_partitions_that_it_has_copied() {
 async fn deleted_key_does_not_return_when_its_tombstone_moves() {
     let stores = stores::<2>();
     let tombstone = ReservedAttributes::at_depth(1).tombstone();
-    let mark = mark_body(stores[0].environment());
+    let mark = placeholder_body(stores[0].environment());
     stores[0].put("a", mark).attributes(tombstone).await.unwrap();
     let partitioned = open(&stores).await;
     partitioned.start_moves(&[(0..PARTITIONS, 1)]).await.unwrap();

@@ -218,7 +218,7 @@ impl TierChange {
             Kind::Repair => {
                 pairing::for_repair(&self.tiered).await?;
                 let tiers = tiers(agree(&self.tiered.members(), SETTINGS).await?);
-                self.start(&tiers, is_dry_run).check_marks().await?;
+                self.start(&tiers, is_dry_run).check_stubs().await?;
             }
             Kind::Detach => {
                 pairing::require_records(&self.tiered).await?;

@@ -8,7 +8,7 @@ use std::{
 use leasehold_core::{Key, Result, Version};
 use sha2::{Digest, Sha256};
 
-use crate::marks::MARK_DIGITS;
+use crate::placeholders::PLACEHOLDER_DIGITS;
 
 /// The start of the last segment of keys in the cold store.
 pub(super) const PREFIX: &str = "leasehold-";
@@ -41,7 +41,8 @@ impl ColdName {
     pub(super) fn new(owner: &str, version: &Version, modified: Option<SystemTime>) -> Self {
         let since_epoch = modified.and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok());
         let micros = since_epoch.unwrap_or_default().as_micros().min((1 << (4 * TIME_DIGITS)) - 1);
-        let id = format!("{micros:0TIME_DIGITS$x}{}", &version_hash(version)[..MARK_DIGITS - TIME_DIGITS]);
+        let id =
+            format!("{micros:0TIME_DIGITS$x}{}", &version_hash(version)[..PLACEHOLDER_DIGITS - TIME_DIGITS]);
         Self::Owned { owner: owner.to_owned(), id }
     }
 
@@ -57,7 +58,7 @@ impl ColdName {
         };
         match text.split_once('-') {
             None => is_hex(text, HASH_DIGITS).then(|| Self::Unowned(text.to_owned())),
-            Some((owner, id)) => (is_hex(owner, OWNER_DIGITS) && is_hex(id, MARK_DIGITS))
+            Some((owner, id)) => (is_hex(owner, OWNER_DIGITS) && is_hex(id, PLACEHOLDER_DIGITS))
                 .then(|| Self::Owned { owner: owner.to_owned(), id: id.to_owned() }),
         }
     }
@@ -90,9 +91,9 @@ impl ColdName {
     }
 
     /// Returns the content of a stub for this name. It finds the value if the attributes are lost.
-    pub(super) fn mark_content(&self) -> String {
+    pub(super) fn stub_content(&self) -> String {
         match self {
-            Self::Unowned(hash) => format!("leasehold-mark/1 {}\n", &hash[..MARK_DIGITS]),
+            Self::Unowned(hash) => format!("leasehold-mark/1 {}\n", &hash[..PLACEHOLDER_DIGITS]),
             Self::Owned { id, .. } => format!("leasehold-mark/2 {id}\n"),
         }
     }
@@ -121,7 +122,7 @@ fn version_hash(version: &Version) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::marks::is_mark_content;
+    use crate::placeholders::is_placeholder_content;
 
     #[test]
     fn names_match_the_samples() {
@@ -129,14 +130,14 @@ mod tests {
         let time = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(1_700_000_000));
         let owned = ColdName::new(&ColdName::owner_of("0123456789abcdef"), &version, time);
         assert_eq!(
-            (owned.written(), &*owned.mark_content()),
+            (owned.written(), &*owned.stub_content()),
             (time, "leasehold-mark/2 060a24181e40004523540f15\n")
         );
         for (name, sample) in [
             (ColdName::unowned(&version), "a/b/leasehold-4523540f1504cd17100c4835e85b7eef"),
             (owned, "a/b/leasehold-0123456789ab-060a24181e40004523540f15"),
         ] {
-            assert!(is_mark_content(name.mark_content().as_bytes()));
+            assert!(is_placeholder_content(name.stub_content().as_bytes()));
             let cold_key = name.cold_key(&key).unwrap();
             assert_eq!(cold_key.as_str(), sample);
             assert_eq!(ColdName::split(&cold_key), Some((key.clone(), name)));

@@ -7,7 +7,7 @@ use leasehold_core::{
     PutOptions, Result,
 };
 
-use super::{mark::Mark, slot::damaged, tiers::Tiers};
+use super::{slot::damaged, stub::Stub, tiers::Tiers};
 use crate::agreement::raise_format;
 
 /// The attribute of a cold value that has the attributes of the caller, for a recovery.
@@ -19,27 +19,27 @@ impl Tiers {
     /// is too long for the cold store.
     ///
     /// Any number of processes can move the same value. If one is stopped, another one continues.
-    pub(super) async fn move_out(&self, key: &Key) -> Result<Option<Mark>> {
+    pub(super) async fn move_out(&self, key: &Key) -> Result<Option<Stub>> {
         let GetResult::Found(object) = self.hot.get(key, GetOptions::default()).await? else {
             return Ok(None);
         };
-        if self.read_mark(&object.metadata)?.is_some() {
+        if self.read_stub(&object.metadata)?.is_some() {
             return Ok(None);
         }
         let object = self.unless_damaged(key, object).await?.ok_or_else(|| damaged("get", key))?;
         let Metadata { version, size, modified, .. } = object.metadata.clone();
-        let mark = Mark { name: self.cold_name(&object.metadata), version, size, modified };
-        let attributes = mark.add_to(object.metadata.attributes.clone(), &self.attributes)?;
+        let stub = Stub { name: self.cold_name(&object.metadata), version, size, modified };
+        let attributes = stub.add_to(object.metadata.attributes.clone(), &self.attributes)?;
         let max_key_bytes = self.cold.capabilities().limits().max_key_bytes;
-        let Some(cold_key) = mark.name.cold_key(key).ok().filter(|key| key.len() <= max_key_bytes) else {
+        let Some(cold_key) = stub.name.cold_key(key).ok().filter(|key| key.len() <= max_key_bytes) else {
             return Ok(None);
         };
         self.raise_format().await?;
         // The key names this version, so writing it twice stores the same value.
         self.put_cold(&cold_key, object).await?;
-        let options = PutOptions::from(Precondition::Matches(mark.version.clone())).attributes(attributes);
-        match self.hot.put(key, mark.name.mark_content().into(), options).await {
-            Ok(_) => Ok(Some(mark)),
+        let options = PutOptions::from(Precondition::Matches(stub.version.clone())).attributes(attributes);
+        match self.hot.put(key, stub.name.stub_content().into(), options).await {
+            Ok(_) => Ok(Some(stub)),
             // The value in the cold store may belong to the stub of another process. So it stays
             // until a sweep has checked that.
             Err(error) if error.is_lost_race() => Ok(None),

@@ -18,7 +18,7 @@ use super::{
     tally::Tally,
     tiers::Tiers,
 };
-use crate::{marks::MARK_BYTES, pass::visit_all};
+use crate::{pass::visit_all, placeholders::PLACEHOLDER_BYTES};
 
 /// The settings of one call of [`TieredStore::run_with`](super::TieredStore::run_with).
 #[derive(Clone, Copy, Debug, Default)]
@@ -124,7 +124,7 @@ impl<'a> Pass<'a> {
         }
         Sweep::new(self.tiers, self.log, &self.tally, gate).run(self.options.sweeps_unowned).await?;
         if !self.tally.is_balanced() {
-            self.for_each_hot_key(|entry| self.check_mark(entry)).await?;
+            self.for_each_hot_key(|entry| self.check_stub(entry)).await?;
         }
         Ok(())
     }
@@ -147,8 +147,8 @@ impl<'a> Pass<'a> {
             match self.tiers.slot(&entry.key).await? {
                 Slot::Value(_) => {}
                 Slot::Empty => return Ok(()),
-                Slot::Mark(mark, _) => {
-                    self.tally.toggle(&entry.key, &mark.name);
+                Slot::Stub(stub, _) => {
+                    self.tally.toggle(&entry.key, &stub.name);
                     return Ok(());
                 }
                 Slot::Damaged(..) => {
@@ -178,9 +178,9 @@ impl<'a> Pass<'a> {
         if !self.options.is_dry_run {
             self.wait_for_rate(size).await;
             let _memory = self.memory.reserve(size).await;
-            let Some(mark) = self.tiers.move_out(&key).await? else { return Ok(()) };
-            self.tally.toggle(&key, &mark.name);
-            size = mark.size;
+            let Some(stub) = self.tiers.move_out(&key).await? else { return Ok(()) };
+            self.tally.toggle(&key, &stub.name);
+            size = stub.size;
         }
         let mut stats = self.log.stats.lock();
         stats.moved += 1;
@@ -205,9 +205,9 @@ impl<'a> Pass<'a> {
     }
 
     /// Fails if the entry is a stub whose value is not in the cold store.
-    async fn check_mark(&self, entry: Entry) -> Result<()> {
+    async fn check_stub(&self, entry: Entry) -> Result<()> {
         let key = &entry.key;
-        if entry.metadata.size != MARK_BYTES
+        if entry.metadata.size != PLACEHOLDER_BYTES
             || !self.tally.suspects(key)
             || !self.tiers.is_missing(key).await?
         {

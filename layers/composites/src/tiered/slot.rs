@@ -2,9 +2,9 @@
 
 use leasehold_core::{Attributes, Bytes, Error, ErrorKind, GetOptions, Key, Metadata, Result};
 
-use super::{cold_name::ColdName, mark::Mark, tiers::Tiers};
+use super::{cold_name::ColdName, stub::Stub, tiers::Tiers};
 use crate::{
-    marks::{MARK_BYTES, is_mark_content},
+    placeholders::{PLACEHOLDER_BYTES, is_placeholder_content},
     reserved_attributes::is_left_by_migration,
 };
 
@@ -13,7 +13,7 @@ use crate::{
 pub(super) enum Slot {
     Empty,
     Value(Metadata),
-    Mark(Mark, Metadata),
+    Stub(Stub, Metadata),
     /// A stub that has lost its attributes or its content, with the content that it had.
     Damaged(Bytes, Metadata),
 }
@@ -22,8 +22,8 @@ impl Tiers {
     /// Reads what the hot store has for `key`.
     pub(super) async fn slot(&self, key: &Key) -> Result<Slot> {
         let Some(stored) = self.hot.head(key).await? else { return Ok(Slot::Empty) };
-        if let Some(mark) = self.emptied_mark(&stored)? {
-            return Ok(Slot::Damaged(mark.name.mark_content().into(), stored));
+        if let Some(stub) = self.emptied_stub(&stored)? {
+            return Ok(Slot::Damaged(stub.name.stub_content().into(), stored));
         }
         if !may_be_damaged(&stored) {
             return self.intact_slot(stored);
@@ -34,7 +34,7 @@ impl Tiers {
         let stored = object.metadata.clone();
         if may_be_damaged(&stored) {
             let content = object.bytes().await?;
-            if is_mark_content(&content) {
+            if is_placeholder_content(&content) {
                 return Ok(Slot::Damaged(content, stored));
             }
         }
@@ -44,18 +44,18 @@ impl Tiers {
     /// Returns the stub that an empty value with its attribute was, or `None` for any other value.
     ///
     /// It does not count as intact, because `cp -a` of an empty value over a stub looks the same.
-    pub(super) fn emptied_mark(&self, stored: &Metadata) -> Result<Option<Mark>> {
+    pub(super) fn emptied_stub(&self, stored: &Metadata) -> Result<Option<Stub>> {
         if stored.size > 0 {
             return Ok(None);
         }
-        self.read_mark(
-            &Metadata::new(stored.version.clone(), MARK_BYTES).attributes(stored.attributes.clone()),
+        self.read_stub(
+            &Metadata::new(stored.version.clone(), PLACEHOLDER_BYTES).attributes(stored.attributes.clone()),
         )
     }
 
     fn intact_slot(&self, stored: Metadata) -> Result<Slot> {
-        Ok(match self.read_mark(&stored)? {
-            Some(mark) => Slot::Mark(mark, stored),
+        Ok(match self.read_stub(&stored)? {
+            Some(stub) => Slot::Stub(stub, stored),
             None => Slot::Value(stored),
         })
     }
@@ -71,7 +71,7 @@ impl Tiers {
             Slot::Value(stored) => {
                 *name == self.cold_name(stored) || *name == ColdName::unowned(&stored.version)
             }
-            Slot::Mark(mark, _) => *name == mark.name,
+            Slot::Stub(stub, _) => *name == stub.name,
             Slot::Damaged(..) => true,
         }
     }
@@ -84,14 +84,14 @@ impl Tiers {
 
 /// Returns `true` if an entry of a list has the size of a stub, which may have lost its content.
 pub(crate) fn may_be_stub(listed: &Metadata) -> bool {
-    matches!(listed.size, 0 | MARK_BYTES)
+    matches!(listed.size, 0 | PLACEHOLDER_BYTES)
 }
 
 /// Returns `true` if only the content can show whether a value is a damaged stub.
 pub(super) fn may_be_damaged(stored: &Metadata) -> bool {
     // A migration of an earlier release has replaced the attribute of each stub with its own.
     let is_label = |name: &str| name.starts_with(Attributes::RESERVED_PREFIX) && !is_left_by_migration(name);
-    stored.size == MARK_BYTES && !stored.attributes.iter().any(|(name, _)| is_label(name))
+    stored.size == PLACEHOLDER_BYTES && !stored.attributes.iter().any(|(name, _)| is_label(name))
 }
 
 /// Returns the error for a read of a damaged stub.

@@ -107,7 +107,7 @@ impl<'a> Sweep<'a> {
             }
             // A value of another size leaves the tally unbalanced, so that its stub is checked.
             let has_sizes = self.tiers.cold.capabilities().supports(Capability::ExactListSizes);
-            if matches!(slot, Slot::Mark(mark, _) if !has_sizes || mark.size == entry.metadata.size) {
+            if matches!(slot, Slot::Stub(stub, _) if !has_sizes || stub.size == entry.metadata.size) {
                 self.tally.toggle(&key, &name);
             }
             return Ok(());

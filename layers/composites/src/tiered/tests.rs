@@ -12,7 +12,7 @@ use leasehold_memory::Memory;
 
 use super::{Tiered, TieredStore, cold_name::ColdName};
 use crate::{
-    marks::mark_body,
+    placeholders::placeholder_body,
     store_content::{keys, text},
 };
 
@@ -48,8 +48,8 @@ async fn copy_of(store: &Store, has_attributes: bool) -> Store {
 async fn move_without_owner(hot: &Store, cold: &Store, key: &str, value: &'static str) {
     let version = hot.put(key, value).await.unwrap();
     cold.put(format!("{key}/leasehold-{}", ColdName::unowned(&version)), value).await.unwrap();
-    let mark = Attributes::new().with("leasehold-cold", &format!("{} - {version}", value.len())).unwrap();
-    hot.put(key, mark_body(hot.environment())).attributes(mark).await.unwrap();
+    let stub = Attributes::new().with("leasehold-cold", &format!("{} - {version}", value.len())).unwrap();
+    hot.put(key, placeholder_body(hot.environment())).attributes(stub).await.unwrap();
 }
 
 async fn tiered() -> (Store, Store, TieredStore) {

@@ -13,14 +13,14 @@ use tokio::sync::Mutex;
 use super::{
     cold_name::ColdName,
     gates::Gates,
-    mark::Mark,
     policy::Policy,
     promotion::{Promoted, Promotion},
     read_record::ReadRecord,
     slot::{Slot, damaged, may_be_damaged},
+    stub::Stub,
 };
 use crate::{
-    marks::{MARK_BYTES, is_mark_content},
+    placeholders::{PLACEHOLDER_BYTES, is_placeholder_content},
     reserved_attributes::ReservedAttributes,
     reserved_keys::ReservedKeys,
 };
@@ -31,7 +31,7 @@ const MAX_READS: usize = 16;
 /// The two stores of a tiered store.
 #[derive(Debug)]
 pub(super) struct Tiers {
-    /// Has a value or a [`Mark`] for each key. Its conditional writes decide.
+    /// Has a value or a [`Stub`] for each key. Its conditional writes decide.
     pub(super) hot: Arc<dyn StorageAdapter>,
     /// Has the values of the stubs. See [`ColdName`].
     pub(super) cold: Arc<dyn StorageAdapter>,
@@ -87,9 +87,9 @@ impl Tiers {
     pub(super) async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
         let mut missing: Option<Version> = None;
         for _ in 0..MAX_READS {
-            let (mark, stored) = match self.hot.get(key, options.clone()).await {
-                Ok(GetResult::Found(object)) => match self.read_mark(&object.metadata)? {
-                    Some(mark) => (mark, object.metadata),
+            let (stub, stored) = match self.hot.get(key, options.clone()).await {
+                Ok(GetResult::Found(object)) => match self.read_stub(&object.metadata)? {
+                    Some(stub) => (stub, object.metadata),
                     None => {
                         let mut object = match object.metadata.size == 0 || may_be_damaged(&object.metadata) {
                             true => Box::pin(self.unless_damaged(key, object))
@@ -109,7 +109,7 @@ impl Tiers {
                 Err(error) if error.kind() == ErrorKind::InvalidInput && options.range != ByteRange::Full => {
                     match Box::pin(self.slot(key)).await? {
                         Slot::Empty => return Ok(GetResult::NotFound),
-                        Slot::Mark(mark, stored) => (mark, stored),
+                        Slot::Stub(stub, stored) => (stub, stored),
                         Slot::Damaged(..) => return Err(damaged("get", key)),
                         Slot::Value(stored) if options.range.resolve(stored.size).is_err() => {
                             return Err(error);
@@ -119,17 +119,17 @@ impl Tiers {
                 }
                 Err(error) => return Err(error),
             };
-            if options.if_none_match.as_ref() == Some(&mark.version) {
+            if options.if_none_match.as_ref() == Some(&stub.version) {
                 return Ok(GetResult::NotModified);
             }
-            if let Some(object) = self.get_cold(key, options.range, &mark, stored).await? {
+            if let Some(object) = self.get_cold(key, options.range, &stub, stored).await? {
                 return Ok(GetResult::Found(object));
             }
             // The sweep deletes a value only after the key was written. Then the stub has changed.
-            if missing.as_ref() == Some(&mark.version) {
+            if missing.as_ref() == Some(&stub.version) {
                 return Err(self.missing(key));
             }
-            missing = Some(mark.version);
+            missing = Some(stub.version);
         }
         let message = "the key was written during each attempt to read it; retry";
         Err(Error::new(ErrorKind::Unavailable, message).with_context("get", key))
@@ -142,27 +142,27 @@ impl Tiers {
         &self,
         key: &Key,
         range: ByteRange,
-        mark: &Mark,
+        stub: &Stub,
         stored: Metadata,
     ) -> Result<Option<Object>> {
         let options = GetOptions::default().range(range);
-        let cold_key = mark.name.cold_key(key)?;
+        let cold_key = stub.name.cold_key(key)?;
         let found = if let Some(promotion) = &self.promotion
-            && let Some(name) = Promotion::name(&cold_key, mark.size)
+            && let Some(name) = Promotion::name(&cold_key, stub.size)
         {
             Box::pin(promotion.get(&name, options)).await?
         } else {
             self.cold.get(&cold_key, options).await?
         };
         let Some(object) = found.found() else { return Ok(None) };
-        if object.metadata.size != mark.size {
+        if object.metadata.size != stub.size {
             let message = format!(
                 "the cold store has {} bytes instead of {}; check its layers, such as compress",
-                object.metadata.size, mark.size
+                object.metadata.size, stub.size
             );
             return Err(Error::new(ErrorKind::Corrupt, message).with_context("get", key));
         }
-        Ok(Some(Object::new(mark.clone().metadata(stored, &self.attributes), object.range, object.body)))
+        Ok(Some(Object::new(stub.clone().metadata(stored, &self.attributes), object.range, object.body)))
     }
 
     /// Returns the metadata of a value in either store.
@@ -173,7 +173,7 @@ impl Tiers {
                 self.attributes.remove_from(&mut stored.attributes);
                 Ok(Some(stored))
             }
-            Slot::Mark(mark, stored) => Ok(Some(mark.metadata(stored, &self.attributes))),
+            Slot::Stub(stub, stored) => Ok(Some(stub.metadata(stored, &self.attributes))),
             Slot::Damaged(..) => Err(damaged("head", key)),
         }
     }
@@ -181,24 +181,24 @@ impl Tiers {
     /// Returns an object of the hot store that is not a stub, or `None` if it is a damaged one.
     pub(super) async fn unless_damaged(&self, key: &Key, mut object: Object) -> Result<Option<Object>> {
         if !may_be_damaged(&object.metadata) {
-            return Ok(self.emptied_mark(&object.metadata)?.is_none().then_some(object));
+            return Ok(self.emptied_stub(&object.metadata)?.is_none().then_some(object));
         }
-        if object.range != (0..MARK_BYTES) {
+        if object.range != (0..PLACEHOLDER_BYTES) {
             return Ok((!matches!(self.slot(key).await?, Slot::Damaged(..))).then_some(object));
         }
         let content = object.body.bytes().await?;
         object.body = content.clone().into();
-        Ok((!is_mark_content(&content)).then_some(object))
+        Ok((!is_placeholder_content(&content)).then_some(object))
     }
 
     /// Returns `true` if `key` has a stub whose cold value is missing or has another size.
     pub(super) async fn is_missing(&self, key: &Key) -> Result<bool> {
-        let Slot::Mark(mark, _) = self.slot(key).await? else { return Ok(false) };
-        if self.cold.head(&mark.name.cold_key(key)?).await?.is_some_and(|cold| cold.size == mark.size) {
+        let Slot::Stub(stub, _) = self.slot(key).await? else { return Ok(false) };
+        if self.cold.head(&stub.name.cold_key(key)?).await?.is_some_and(|cold| cold.size == stub.size) {
             return Ok(false);
         }
         // A sweep may have deleted the value after a write of the key.
-        Ok(matches!(self.slot(key).await?, Slot::Mark(current, _) if current == mark))
+        Ok(matches!(self.slot(key).await?, Slot::Stub(current, _) if current == stub))
     }
 
     /// Returns the error for a stub whose value is not in the cold store.
@@ -212,21 +212,21 @@ impl Tiers {
     }
 
     /// Returns the stub of a value that was moved, or `None` for any other value.
-    pub(super) fn read_mark(&self, stored: &Metadata) -> Result<Option<Mark>> {
-        Mark::read(stored, &self.attributes)
+    pub(super) fn read_stub(&self, stored: &Metadata) -> Result<Option<Stub>> {
+        Stub::read(stored, &self.attributes)
     }
 
     /// Replaces the metadata in an entry of the hot store's list if the entry is a stub.
     ///
     /// Returns `None` if the key was deleted in the meantime.
     pub(super) async fn resolve(&self, entry: Entry) -> Result<Option<Entry>> {
-        if entry.metadata.size != MARK_BYTES {
+        if entry.metadata.size != PLACEHOLDER_BYTES {
             return Ok(Some(entry));
         }
         // A damaged stub stays in the list, so that a backup fails to read it.
         let Some(stored) = self.hot.head(&entry.key).await? else { return Ok(None) };
-        let mut metadata = match self.read_mark(&stored)? {
-            Some(mark) => mark.metadata(stored, &self.attributes),
+        let mut metadata = match self.read_stub(&stored)? {
+            Some(stub) => stub.metadata(stored, &self.attributes),
             None => stored,
         };
         metadata.age = None;

@@ -64,8 +64,8 @@ impl TierUsage {
             Slot::Value(stored) => {
                 Self { hot_values: self.hot_values + 1, hot_bytes: self.hot_bytes + stored.size, ..self }
             }
-            Slot::Mark(mark, _) => {
-                Self { cold_values: self.cold_values + 1, cold_bytes: self.cold_bytes + mark.size, ..self }
+            Slot::Stub(stub, _) => {
+                Self { cold_values: self.cold_values + 1, cold_bytes: self.cold_bytes + stub.size, ..self }
             }
             Slot::Damaged(..) => Self { damaged: self.damaged + 1, ..self },
         }

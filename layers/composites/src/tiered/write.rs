@@ -6,7 +6,7 @@ use leasehold_core::{
 };
 
 use super::tiers::Tiers;
-use crate::marks::{LOOKS_LIKE_MARK, MARK_BYTES, is_mark_content};
+use crate::placeholders::{LOOKS_LIKE_PLACEHOLDER, PLACEHOLDER_BYTES, is_placeholder_content};
 
 /// The size of the longest stream that is read into memory, so that it can be sent again.
 const MAX_BUFFERED_BYTES: usize = 8 << 20;
@@ -14,10 +14,10 @@ const MAX_BUFFERED_BYTES: usize = 8 << 20;
 impl Tiers {
     /// Writes a value to the hot store.
     pub(super) async fn put(&self, key: &Key, mut body: Body, mut options: PutOptions) -> Result<Version> {
-        if body.size() == Some(MARK_BYTES) {
-            let content = body.collect(MARK_BYTES).await?;
-            if is_mark_content(&content) {
-                options.attributes = self.attributes.add(options.attributes, LOOKS_LIKE_MARK, "1")?;
+        if body.size() == Some(PLACEHOLDER_BYTES) {
+            let content = body.collect(PLACEHOLDER_BYTES).await?;
+            if is_placeholder_content(&content) {
+                options.attributes = self.attributes.add(options.attributes, LOOKS_LIKE_PLACEHOLDER, "1")?;
             }
             body = content.into();
         }
@@ -52,7 +52,7 @@ impl Tiers {
                 }
             }
             Buffered::Stream(body) => {
-                let stored = self.mark_version(key, version).await?.unwrap_or_else(|| version.clone());
+                let stored = self.stub_version(key, version).await?.unwrap_or_else(|| version.clone());
                 let result = put(body, stored.clone()).await;
                 match self.moved(key, version, &result).await? {
                     Some(moved) if moved != stored => {
@@ -77,15 +77,15 @@ impl Tiers {
     /// Returns the version of the stub if `result` is a conflict only because the value was moved.
     async fn moved<T>(&self, key: &Key, version: &Version, result: &Result<T>) -> Result<Option<Version>> {
         match result {
-            Err(error) if error.is_lost_race() => self.mark_version(key, version).await,
+            Err(error) if error.is_lost_race() => self.stub_version(key, version).await,
             _ => Ok(None),
         }
     }
 
     /// Returns the version of the stub of a value, or `None` if the value was not moved.
-    async fn mark_version(&self, key: &Key, version: &Version) -> Result<Option<Version>> {
+    async fn stub_version(&self, key: &Key, version: &Version) -> Result<Option<Version>> {
         let Some(stored) = self.hot.head(key).await? else { return Ok(None) };
-        let is_moved = self.read_mark(&stored)?.is_some_and(|mark| mark.version == *version);
+        let is_moved = self.read_stub(&stored)?.is_some_and(|stub| stub.version == *version);
         Ok(is_moved.then_some(stored.version))
     }
 

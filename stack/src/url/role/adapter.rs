@@ -10,10 +10,10 @@ use leasehold_core::{
     BatchOptions, Body, BoxStream, DeleteOptions, Entry, Error, GetOptions, GetResult, Key, ListItem,
     ListOptions, Metadata, Object, Operation, Outcome, Precondition, PutOptions, Result, StorageAdapter,
     Version, async_trait, forward_calls,
-    safety::{MARK_BYTES, Membership},
+    safety::{Membership, PLACEHOLDER_BYTES},
 };
 
-use super::{AtomicGuard, Effect, Member, Stored, may_be_mark};
+use super::{AtomicGuard, Effect, Member, Stored, may_be_placeholder};
 
 pub(super) struct RoleAdapter(pub(super) Arc<Member>);
 
@@ -44,7 +44,7 @@ impl StorageAdapter for RoleAdapter {
             return Ok(GetResult::NotFound);
         }
         match self.0.read("get", key, self.0.inner.get(key, options)).await? {
-            GetResult::Found(object) if may_be_mark(&object.metadata) => {
+            GetResult::Found(object) if may_be_placeholder(&object.metadata) => {
                 Box::pin(self.0.visible(key, object)).await
             }
             result => self.0.without_header(key, result).await,
@@ -138,7 +138,7 @@ impl StorageAdapter for RoleAdapter {
         let mut results = Vec::with_capacity(keys.len());
         for (key, result) in keys.iter().zip(self.0.inner.batch(operations, options).await) {
             results.push(match result {
-                Ok(Outcome::Got(GetResult::Found(object))) if may_be_mark(&object.metadata) => {
+                Ok(Outcome::Got(GetResult::Found(object))) if may_be_placeholder(&object.metadata) => {
                     self.0.visible(key, object).await.map(Outcome::Got)
                 }
                 Ok(Outcome::Got(got)) => self.0.without_header(key, got).await.map(Outcome::Got),
@@ -153,10 +153,10 @@ impl Member {
     /// Returns what a caller receives for a value that has the size of a stub.
     async fn visible(&self, key: &Key, object: Object) -> Result<GetResult> {
         let Object { metadata, range, mut body, .. } = object;
-        if range == (0..MARK_BYTES) {
+        if range == (0..PLACEHOLDER_BYTES) {
             body = body.bytes().await?.into();
         }
-        let content = body.as_bytes().filter(|_| range == (0..MARK_BYTES)).cloned();
+        let content = body.as_bytes().filter(|_| range == (0..PLACEHOLDER_BYTES)).cloned();
         Ok(match self.exists("get", key, &metadata, content.as_deref()).await? {
             true => GetResult::Found(Object::new(metadata, range, body)),
             false => GetResult::NotFound,
@@ -174,7 +174,7 @@ impl Member {
         match self.interpret(key, metadata, content).await? {
             Stored::Value => Ok(true),
             Stored::Tombstone => Ok(false),
-            Stored::Mark => {
+            Stored::Placeholder => {
                 let message = "this is the hot store of a tiered store, and the value is in the cold one; use the \
                                stack file that names both";
                 Err(Error::invalid_input(message).with_context(operation, key).with_store(&self.inner))
@@ -202,5 +202,5 @@ impl Member {
 
 /// Returns `true` for the record, and for an entry that has the size of a stub.
 fn may_be_hidden(entry: &Entry) -> bool {
-    entry.metadata.size == MARK_BYTES || Membership::is_record(&entry.key)
+    entry.metadata.size == PLACEHOLDER_BYTES || Membership::is_record(&entry.key)
 }

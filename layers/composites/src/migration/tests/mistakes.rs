@@ -73,18 +73,18 @@ async fn finish_refuses_a_tombstone_without_attributes() {
 
 #[tokio::test]
 async fn value_with_the_content_of_a_mark_stays_readable() {
-    const MARK: &str = "leasehold-mark/1 0123456789abcdef01234567\n";
+    const TOMBSTONE: &str = "leasehold-mark/1 0123456789abcdef01234567\n";
     let (old, new) = stores(&[]).await;
-    old.put("before", MARK).await.unwrap();
+    old.put("before", TOMBSTONE).await.unwrap();
     let running = open(&old, &new).await;
-    running.store().put("during", MARK).await.unwrap();
+    running.store().put("during", TOMBSTONE).await.unwrap();
     for has_ended in [false, true] {
         if has_ended {
             running.copy().await.unwrap();
             running.finish().await.unwrap();
         }
         for key in ["before", "during"] {
-            assert_eq!(text(running.store(), key).await.as_deref(), Some(MARK));
+            assert_eq!(text(running.store(), key).await.as_deref(), Some(TOMBSTONE));
             assert!(running.store().head(key).await.unwrap().unwrap().attributes.is_empty());
         }
     }

@@ -93,13 +93,13 @@ async fn moved_partitions_are_no_copy() {
 
 #[tokio::test]
 async fn tombstone_without_attributes_is_not_read_or_moved() {
-    const MARK: &str = "leasehold-mark/1 0123456789abcdef01234567\n";
+    const TOMBSTONE: &str = "leasehold-mark/1 0123456789abcdef01234567\n";
     let stores = filled::<2>().await;
     let partitioned = open(&stores).await;
-    let (store, same_size) = (partitioned.store(), "x".repeat(MARK.len()));
+    let (store, same_size) = (partitioned.store(), "x".repeat(TOMBSTONE.len()));
     store.put("b", same_size.clone()).await.unwrap();
-    store.put("own", MARK).await.unwrap();
-    stores[0].put("a", MARK).await.unwrap();
+    store.put("own", TOMBSTONE).await.unwrap();
+    stores[0].put("a", TOMBSTONE).await.unwrap();
     for is_moving in [false, true] {
         if is_moving {
             let error = partitioned.run_moves(MoveOptions::to_store(0..PARTITIONS, 1)).await.unwrap_err();
@@ -108,13 +108,16 @@ async fn tombstone_without_attributes_is_not_read_or_moved() {
         assert_eq!(store.get("a").await.unwrap_err().kind(), ErrorKind::Corrupt);
         assert_eq!(store.get("a").range(1..5).await.unwrap_err().kind(), ErrorKind::Corrupt);
         assert_eq!(store.head("a").await.unwrap_err().kind(), ErrorKind::Corrupt);
-        assert_eq!(text(store, "own").await.as_deref(), Some(MARK));
+        assert_eq!(text(store, "own").await.as_deref(), Some(TOMBSTONE));
     }
 
     store.delete("a").await.unwrap();
     partitioned.run_moves(MoveOptions::to_store(0..PARTITIONS, 1)).await.unwrap();
     assert_eq!(keys(store).await, ["b", "own"]);
-    assert_eq!((text(store, "b").await, text(store, "own").await), (Some(same_size), Some(MARK.to_owned())));
+    assert_eq!(
+        (text(store, "b").await, text(store, "own").await),
+        (Some(same_size), Some(TOMBSTONE.to_owned()))
+    );
 }
 
 #[tokio::test]

@@ -16,13 +16,13 @@ use crate::{
 impl Run<'_> {
     /// Replaces each stub with its value, and then removes the hot store from the combined store.
     pub(super) async fn detach(&self) -> Result<()> {
-        Run { is_dry_run: true, ..*self }.replace_marks().await?;
+        Run { is_dry_run: true, ..*self }.replace_stubs().await?;
         self.refuse_missing()?;
         if self.is_dry_run {
             return Ok(());
         }
         *self.report.lock() = Default::default();
-        self.replace_marks().await?;
+        self.replace_stubs().await?;
         self.refuse_missing()?;
         let usage = self.tiers.usage().await?;
         if usage.cold_values + usage.damaged > 0 {
@@ -59,9 +59,9 @@ impl Run<'_> {
         Ok(true)
     }
 
-    async fn replace_marks(&self) -> Result<()> {
+    async fn replace_stubs(&self) -> Result<()> {
         let replace = async |entry: Entry| {
-            if may_be_stub(&entry.metadata) && !self.replace_mark(&entry.key).await? {
+            if may_be_stub(&entry.metadata) && !self.replace_stub(&entry.key).await? {
                 self.count_missing(&entry.key);
             }
             Ok(())
@@ -70,13 +70,13 @@ impl Run<'_> {
     }
 
     /// Returns `false` if `key` has a stub whose value is missing.
-    async fn replace_mark(&self, key: &Key) -> Result<bool> {
+    async fn replace_stub(&self, key: &Key) -> Result<bool> {
         let (name, attributes, stored) = match self.tiers.slot(key).await? {
             Slot::Empty | Slot::Value(_) => return Ok(true),
-            Slot::Mark(..) if self.tiers.is_missing(key).await? => return Ok(false),
-            Slot::Mark(mark, mut stored) => {
+            Slot::Stub(..) if self.tiers.is_missing(key).await? => return Ok(false),
+            Slot::Stub(stub, mut stored) => {
                 self.tiers.attributes.remove_from(&mut stored.attributes);
-                (mark.name, Some(stored.attributes), stored.version)
+                (stub.name, Some(stored.attributes), stored.version)
             }
             Slot::Damaged(content, stored) => match self.tiers.value_of_damaged(key, &content).await? {
                 Some(value) => (value.name, None, stored.version),

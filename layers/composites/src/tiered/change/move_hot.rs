@@ -19,7 +19,7 @@ use crate::{
     pass::{copy_all, visit_all},
     phase_record::PhaseRecord,
     reserved_keys::{FOLDER, is_origin},
-    tiered::{Tiered, mark::Mark, tally::hash, tiers::Tiers},
+    tiered::{Tiered, stub::Stub, tally::hash, tiers::Tiers},
 };
 
 impl Run<'_> {
@@ -32,7 +32,7 @@ impl Run<'_> {
                 })
                 .await?;
             let tiers = Tiers::new(old.clone(), tiered.cold.clone(), pairing.reserved, tiered.policy);
-            return Run { tiers: &tiers, ..*self }.check_marks().await;
+            return Run { tiers: &tiers, ..*self }.check_stubs().await;
         }
         let mut members = Vec::from(tiered.members());
         // As an underlying store, it is checked for an overlap with the new store.
@@ -48,7 +48,7 @@ impl Run<'_> {
         let forget = async |entry: Entry| self.forget_if_deleted(old, &entry.key).await;
         visit_all(self.entries(&tiered.hot)?, forget).await?;
         copy_all(self.entries(old)?, async |entry| self.copy(old, &entry.key).await).await?;
-        self.check_marks().await?;
+        self.check_stubs().await?;
         if self.fingerprint(old).await? != before {
             let message =
                 format!("a process still writes to the old hot store; stop it, and run `{MOVE}` again");
@@ -91,10 +91,10 @@ impl Run<'_> {
     async fn copy(&self, old: &Store, key: &Key) -> Result<()> {
         let Some(object) = old.adapter().get(key, Default::default()).await?.found() else { return Ok(()) };
         let mut attributes = object.metadata.attributes.clone();
-        if let Some(mark) = self.tiers.read_mark(&object.metadata)? {
+        if let Some(stub) = self.tiers.read_stub(&object.metadata)? {
             // The new store could give the old version to a later value of the key.
-            let mark = Mark { version: Version::new(self.tiers.environment.random_id()), ..mark };
-            attributes = mark.add_to(attributes, &self.tiers.attributes)?;
+            let stub = Stub { version: Version::new(self.tiers.environment.random_id()), ..stub };
+            attributes = stub.add_to(attributes, &self.tiers.attributes)?;
         }
         self.tiers.hot.put(key, object.body, PutOptions::of_job(Precondition::None, attributes)).await?;
         self.count_copy(object.metadata.size);

@@ -98,8 +98,8 @@ pub(super) async fn for_recovery(tiered: &Tiered, accepts_empty_cold: bool) -> R
     }
 
     let tiers = Tiers::new(hot.clone(), cold.clone(), reserved.clone(), tiered.policy);
-    let (marks, survey) = (sample_marks(&tiers).await?, survey_cold(&tiers).await?);
-    let is_proven = marks.matched.is_some();
+    let (stubs, survey) = (sample_stubs(&tiers).await?, survey_cold(&tiers).await?);
+    let is_proven = stubs.matched.is_some();
     if hot_record.is_none()
         && !is_proven
         && survey.has_values
@@ -114,7 +114,7 @@ pub(super) async fn for_recovery(tiered: &Tiered, accepts_empty_cold: bool) -> R
         let is_acceptable = match (survey.has_values, hot_record.is_some()) {
             (true, has_record) => !has_record || survey.owners.contains(&tiers.owner),
             (false, has_record) => {
-                has_record && (accepts_empty_cold || marks.count == 0) && !has_keys(cold).await?
+                has_record && (accepts_empty_cold || stubs.count == 0) && !has_keys(cold).await?
             }
         };
         if !is_acceptable {
@@ -125,7 +125,7 @@ pub(super) async fn for_recovery(tiered: &Tiered, accepts_empty_cold: bool) -> R
     }
     // Without any record, the names of the values show whose they are.
     if hot_record.is_none() && cold_record.is_none() {
-        match (marks.matched.as_ref().and_then(ColdName::owner), &*survey.owners) {
+        match (stubs.matched.as_ref().and_then(ColdName::owner), &*survey.owners) {
             (Some(owner), _) => owner.clone_into(&mut reserved.composite),
             (None, [owner]) => reserved.composite.clone_from(owner),
             (None, []) => {}
@@ -203,31 +203,31 @@ async fn record(store: &Store, role: &Role) -> Result<Option<Record>> {
 
 /// The first stubs of a hot store.
 #[derive(Default)]
-struct Marks {
+struct Stubs {
     count: usize,
     /// The name of a value that one of them has in the cold store.
     matched: Option<ColdName>,
 }
 
-async fn sample_marks(tiers: &Tiers) -> Result<Marks> {
-    let (mut marks, mut entries) = (Marks::default(), tiers.hot.list(ListOptions::default()));
-    while marks.matched.is_none() && marks.count < MAX_SAMPLES {
+async fn sample_stubs(tiers: &Tiers) -> Result<Stubs> {
+    let (mut stubs, mut entries) = (Stubs::default(), tiers.hot.list(ListOptions::default()));
+    while stubs.matched.is_none() && stubs.count < MAX_SAMPLES {
         let Some(entry) = entries.try_next().await? else { break };
         if !may_be_stub(&entry.metadata) {
             continue;
         }
-        marks.matched = match tiers.slot(&entry.key).await? {
+        stubs.matched = match tiers.slot(&entry.key).await? {
             Slot::Empty | Slot::Value(_) => continue,
-            Slot::Mark(mark, _) => {
-                tiers.cold.head(&mark.name.cold_key(&entry.key)?).await?.map(|_| mark.name)
+            Slot::Stub(stub, _) => {
+                tiers.cold.head(&stub.name.cold_key(&entry.key)?).await?.map(|_| stub.name)
             }
             Slot::Damaged(content, _) => {
                 tiers.value_of_damaged(&entry.key, &content).await?.map(|value| value.name)
             }
         };
-        marks.count += 1;
+        stubs.count += 1;
     }
-    Ok(marks)
+    Ok(stubs)
 }
 
 /// The values of a cold store, without those of other stores inside of it.

@@ -17,8 +17,8 @@ use crate::{
     tiered::{
         Tiered,
         cold_name::{ColdName, PREFIX},
-        mark::Mark,
         slot::{Slot, may_be_stub},
+        stub::Stub,
         tiers::Tiers,
     },
 };
@@ -53,7 +53,7 @@ impl Run<'_> {
             true => None,
             false => Some(pairing.begin(self.tiers, &tiered.members(), RECOVER).await?),
         };
-        self.check_marks().await?;
+        self.check_stubs().await?;
         self.restore_all().await?;
         let Some(change) = change else { return Ok(()) };
         self.tiers.restore_outer_records().await?;
@@ -61,21 +61,21 @@ impl Run<'_> {
     }
 
     /// Repairs all damaged stubs, and counts those whose value is missing.
-    pub(super) async fn check_marks(&self) -> Result<()> {
+    pub(super) async fn check_stubs(&self) -> Result<()> {
         let check = async |entry: Entry| match may_be_stub(&entry.metadata) {
-            true => self.check_mark(&entry.key).await,
+            true => self.check_stub(&entry.key).await,
             false => Ok(()),
         };
         visit_all(self.tiers.hot.list(ListOptions::default()), check).await
     }
 
-    async fn check_mark(&self, key: &Key) -> Result<()> {
+    async fn check_stub(&self, key: &Key) -> Result<()> {
         let is_missing = match self.tiers.slot(key).await? {
             Slot::Empty | Slot::Value(_) => false,
-            Slot::Mark(..) => self.tiers.is_missing(key).await?,
+            Slot::Stub(..) => self.tiers.is_missing(key).await?,
             Slot::Damaged(content, stored) => match self.tiers.value_of_damaged(key, &content).await? {
                 Some(value) => {
-                    let is_written = self.write_mark(&value, Precondition::Matches(stored.version)).await?;
+                    let is_written = self.write_stub(&value, Precondition::Matches(stored.version)).await?;
                     self.report.lock().repaired += u64::from(is_written);
                     false
                 }
@@ -124,12 +124,12 @@ impl Run<'_> {
         }
         let (stored, is_older) = match &slot {
             Slot::Empty | Slot::Damaged(..) => {
-                let is_written = self.write_mark(&value, Precondition::Absent).await?;
+                let is_written = self.write_stub(&value, Precondition::Absent).await?;
                 self.report.lock().restored += u64::from(is_written);
                 return Ok(());
             }
             Slot::Value(stored) => (stored, is_before(stored.modified, value.name.written())),
-            Slot::Mark(mark, stored) => (stored, self.is_older(mark, &value).await?),
+            Slot::Stub(stub, stored) => (stored, self.is_older(stub, &value).await?),
         };
         if !is_older && !self.prefers_cold {
             self.report.lock().unchanged += 1;
@@ -138,25 +138,25 @@ impl Run<'_> {
         match slot {
             Slot::Value(_) if !self.is_dry_run => self.keep(&value.key).await?,
             // The value of an old stub may have been swept, and was counted as missing.
-            Slot::Mark(..) if self.tiers.is_missing(&value.key).await? => {
+            Slot::Stub(..) if self.tiers.is_missing(&value.key).await? => {
                 let mut report = self.report.lock();
                 report.missing = report.missing.saturating_sub(1);
                 report.missing_keys.retain(|key| *key != value.key);
             }
             _ => {}
         }
-        let is_written = self.write_mark(&value, Precondition::Matches(stored.version.clone())).await?;
+        let is_written = self.write_stub(&value, Precondition::Matches(stored.version.clone())).await?;
         self.report.lock().replaced += u64::from(is_written);
         Ok(())
     }
 
-    /// Returns `true` if `mark` refers to an earlier version than `value`.
-    async fn is_older(&self, mark: &Mark, value: &ColdValue) -> Result<bool> {
-        if value.name.owner().is_some() || mark.name.owner().is_some() {
-            return Ok(is_before(mark.modified, value.name.written()));
+    /// Returns `true` if `stub` refers to an earlier version than `value`.
+    async fn is_older(&self, stub: &Stub, value: &ColdValue) -> Result<bool> {
+        if value.name.owner().is_some() || stub.name.owner().is_some() {
+            return Ok(is_before(stub.modified, value.name.written()));
         }
-        let moved = self.tiers.cold.head(&mark.name.cold_key(&value.key)?).await?;
-        Ok(is_before(moved.map_or(mark.modified, |moved| moved.modified), value.time))
+        let moved = self.tiers.cold.head(&stub.name.cold_key(&value.key)?).await?;
+        Ok(is_before(moved.map_or(stub.modified, |moved| moved.modified), value.time))
     }
 
     /// Copies a hot value that is about to be replaced into the cold store.
@@ -170,7 +170,7 @@ impl Run<'_> {
     }
 
     /// Writes the stub of `value`. Returns `false` if the value or the key has changed meanwhile.
-    async fn write_mark(&self, value: &ColdValue, precondition: Precondition) -> Result<bool> {
+    async fn write_stub(&self, value: &ColdValue, precondition: Precondition) -> Result<bool> {
         if self.is_dry_run {
             return Ok(true);
         }
@@ -178,11 +178,11 @@ impl Run<'_> {
         let Some(cold) = tiers.cold.head(&value.name.cold_key(&value.key)?).await? else { return Ok(false) };
         // The hot store could give any version of its own to a later value of the key.
         let version = Version::new(tiers.environment.random_id());
-        let mark = Mark { name: value.name.clone(), version, size: cold.size, modified: value.time };
-        let attributes = mark.add_to(tiers.saved_attributes(&cold)?, &tiers.attributes)?;
+        let stub = Stub { name: value.name.clone(), version, size: cold.size, modified: value.time };
+        let attributes = stub.add_to(tiers.saved_attributes(&cold)?, &tiers.attributes)?;
         let options = PutOptions::of_job(precondition, attributes);
         tiers.raise_format().await?;
-        match tiers.hot.put(&value.key, mark.name.mark_content().into(), options).await {
+        match tiers.hot.put(&value.key, stub.name.stub_content().into(), options).await {
             Err(error) if error.is_lost_race() => Ok(false),
             result => result.map(|_| true),
         }
@@ -198,7 +198,7 @@ impl Tiers {
             let Some(value) = ColdValue::from_entry(&entry).filter(|value| value.key == *key) else {
                 continue;
             };
-            if value.name.mark_content().as_bytes() == content {
+            if value.name.stub_content().as_bytes() == content {
                 return Ok(Some(value));
             }
             if value.name.owner().is_none() && last_unowned.as_ref().is_none_or(|last| value.time > last.time)

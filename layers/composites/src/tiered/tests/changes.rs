@@ -55,7 +55,7 @@ async fn apply(change: TierChange, stores: &[&Store]) -> TierChangeReport {
 }
 
 #[tokio::test]
-async fn repair_restores_marks_without_attributes() {
+async fn repair_restores_stubs_without_attributes() {
     let (hot, cold) = used().await;
     let copy = copy_of(&hot, false).await;
     let report = apply(TierChange::repair(eager(&copy, &cold)), &[&copy, &cold]).await;

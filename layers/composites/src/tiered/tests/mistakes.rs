@@ -8,7 +8,7 @@ use leasehold_core::{
 };
 
 use super::{copy_of, eager, keys, memory, move_without_owner, open, text, tiered};
-use crate::{Route, TierChange, TierPassOptions, agreement::find, marks::mark_body};
+use crate::{Route, TierChange, TierPassOptions, agreement::find, placeholders::placeholder_body};
 
 async fn content(stores: [&Store; 2]) -> Vec<leasehold_core::Entry> {
     [stores[0].list("").all().await.unwrap(), stores[1].list("").all().await.unwrap()].concat()
@@ -123,9 +123,9 @@ async fn stub_with_only_the_attribute_of_a_migration_is_damaged() {
 }
 
 #[tokio::test]
-async fn value_that_looks_like_a_mark_is_a_value() {
+async fn value_that_looks_like_a_stub_is_a_value() {
     let (hot, _, tiered) = tiered().await;
-    let value = mark_body(hot.environment()).try_into_bytes().unwrap();
+    let value = placeholder_body(hot.environment()).try_into_bytes().unwrap();
     tiered.store().put("k", value.clone()).await.unwrap();
     for _ in 0..2 {
         let object = tiered.store().get("k").await.unwrap().unwrap();

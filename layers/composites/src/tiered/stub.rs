@@ -6,7 +6,7 @@ use leasehold_core::{Attributes, Error, ErrorKind, Metadata, Result, Version};
 
 use super::cold_name::ColdName;
 use crate::{
-    marks::{format_time, parse_time},
+    placeholders::{format_time, parse_time},
     reserved_attributes::ReservedAttributes,
 };
 
@@ -15,7 +15,7 @@ const ATTRIBUTE: &str = "cold";
 
 /// Describes a value in the cold store.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Mark {
+pub(super) struct Stub {
     pub(super) name: ColdName,
     /// The version that callers see. It did not change when the value was moved.
     pub(super) version: Version,
@@ -23,13 +23,13 @@ pub(super) struct Mark {
     pub(super) modified: Option<SystemTime>,
 }
 
-impl Mark {
+impl Stub {
     /// Returns the stub of a value that was moved, or `None` for any other value.
     ///
     /// # Errors
     /// Returns [`Corrupt`](ErrorKind::Corrupt) if the stub has another format.
     pub(super) fn read(metadata: &Metadata, reserved: &ReservedAttributes) -> Result<Option<Self>> {
-        let Some(text) = reserved.of_mark(metadata, ATTRIBUTE) else { return Ok(None) };
+        let Some(text) = reserved.of_placeholder(metadata, ATTRIBUTE) else { return Ok(None) };
         let parse = || {
             // In format 1, the name follows from the version.
             let (name, rest) = match text.strip_prefix('@') {
@@ -89,41 +89,41 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::marks::MARK_BYTES;
+    use crate::placeholders::PLACEHOLDER_BYTES;
 
     fn reserved() -> ReservedAttributes {
         ReservedAttributes::at_depth(1)
     }
 
     #[test]
-    fn mark_is_read_back_and_keeps_attributes() {
+    fn stub_is_read_back_and_keeps_attributes() {
         let attributes = Attributes::new().with("content-type", "text/plain").unwrap();
         let modified = SystemTime::UNIX_EPOCH.checked_add(Duration::from_nanos(1_700_000_000_123_456_789));
         for modified in [None, modified] {
             let version = Version::new("a b-7");
-            let mark =
-                Mark { name: ColdName::new("0123456789ab", &version, modified), version, size: 9, modified };
-            let stored = Metadata::new(Version::new("8"), MARK_BYTES);
-            let stored = stored.attributes(mark.add_to(attributes.clone(), &reserved()).unwrap());
-            assert_eq!(Mark::read(&stored, &reserved()).unwrap().as_ref(), Some(&mark));
-            let visible = mark.metadata(stored, &reserved());
+            let stub =
+                Stub { name: ColdName::new("0123456789ab", &version, modified), version, size: 9, modified };
+            let stored = Metadata::new(Version::new("8"), PLACEHOLDER_BYTES);
+            let stored = stored.attributes(stub.add_to(attributes.clone(), &reserved()).unwrap());
+            assert_eq!(Stub::read(&stored, &reserved()).unwrap().as_ref(), Some(&stub));
+            let visible = stub.metadata(stored, &reserved());
             assert_eq!((visible.version.as_str(), visible.size, visible.modified), ("a b-7", 9, modified));
             assert_eq!(visible.attributes, attributes);
-            assert_eq!(Mark::read(&visible, &reserved()).unwrap(), None);
+            assert_eq!(Stub::read(&visible, &reserved()).unwrap(), None);
         }
     }
 
     #[test]
-    fn mark_formats_match_the_samples() {
+    fn stub_formats_match_the_samples() {
         let version = Version::new("17");
-        let mark =
-            Mark { name: ColdName::new("0123456789ab", &version, None), version, size: 5, modified: None };
-        let attributes = mark.add_to(Attributes::new(), &reserved()).unwrap();
+        let stub =
+            Stub { name: ColdName::new("0123456789ab", &version, None), version, size: 5, modified: None };
+        let attributes = stub.add_to(Attributes::new(), &reserved()).unwrap();
         assert_eq!(attributes.get("leasehold-cold"), Some("@0123456789ab-000000000000004523540f15 5 - 17"));
 
         let first_format = Attributes::new().with("leasehold-cold", "5 - 17").unwrap();
-        let stored = Metadata::new(Version::new("8"), MARK_BYTES).attributes(first_format);
-        let expected = Mark { name: ColdName::unowned(&mark.version), ..mark };
-        assert_eq!(Mark::read(&stored, &reserved()).unwrap(), Some(expected));
+        let stored = Metadata::new(Version::new("8"), PLACEHOLDER_BYTES).attributes(first_format);
+        let expected = Stub { name: ColdName::unowned(&stub.version), ..stub };
+        assert_eq!(Stub::read(&stored, &reserved()).unwrap(), Some(expected));
     }
 }

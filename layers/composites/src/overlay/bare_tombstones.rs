@@ -8,7 +8,7 @@ use leasehold_core::{
 };
 
 use super::{OldStoreUse, Overlay};
-use crate::marks::{LOOKS_LIKE_MARK, MARK_BYTES, is_mark};
+use crate::placeholders::{LOOKS_LIKE_PLACEHOLDER, PLACEHOLDER_BYTES, is_placeholder};
 
 impl Overlay {
     /// Returns `false` for the old store of a migration, which has only values of callers.
@@ -18,12 +18,12 @@ impl Overlay {
 
     /// Adds an attribute to a value of a caller that has the content of a tombstone.
     pub(super) async fn label_value(&self, body: Body, attributes: Attributes) -> Result<(Body, Attributes)> {
-        if body.size() != Some(MARK_BYTES) || has_reserved(&attributes) {
+        if body.size() != Some(PLACEHOLDER_BYTES) || has_reserved(&attributes) {
             return Ok((body, attributes));
         }
-        let content = body.collect(MARK_BYTES).await?;
-        let attributes = match is_mark(&content) {
-            true => self.attributes.add(attributes, LOOKS_LIKE_MARK, "1")?,
+        let content = body.collect(PLACEHOLDER_BYTES).await?;
+        let attributes = match is_placeholder(&content) {
+            true => self.attributes.add(attributes, LOOKS_LIKE_PLACEHOLDER, "1")?,
             false => attributes,
         };
         Ok((content.into(), attributes))
@@ -31,8 +31,8 @@ impl Overlay {
 }
 
 /// Returns `true` if only the content shows whether this is a tombstone without its attribute.
-pub(super) fn may_be_bare_mark(stored: &Metadata) -> bool {
-    stored.size == MARK_BYTES && !has_reserved(&stored.attributes)
+pub(super) fn may_be_bare_tombstone(stored: &Metadata) -> bool {
+    stored.size == PLACEHOLDER_BYTES && !has_reserved(&stored.attributes)
 }
 
 fn has_reserved(attributes: &Attributes) -> bool {
@@ -41,9 +41,9 @@ fn has_reserved(attributes: &Attributes) -> bool {
 
 /// Checks that the value with the metadata `stored` is no tombstone without its attribute.
 pub(super) async fn check_stored(store: &dyn StorageAdapter, key: &Key, stored: &Metadata) -> Result<()> {
-    if may_be_bare_mark(stored)
+    if may_be_bare_tombstone(stored)
         && let Some(object) = store.get(key, GetOptions::default()).await?.found()
-        && may_be_bare_mark(&object.metadata)
+        && may_be_bare_tombstone(&object.metadata)
     {
         check_content(store, key, &object.bytes().await?)?;
     }
@@ -52,10 +52,10 @@ pub(super) async fn check_stored(store: &dyn StorageAdapter, key: &Key, stored: 
 
 /// Works like [`check_stored`], but sends no request if `object` has the whole value.
 pub(super) async fn check_object(store: &dyn StorageAdapter, key: &Key, object: &mut Object) -> Result<()> {
-    if !may_be_bare_mark(&object.metadata) {
+    if !may_be_bare_tombstone(&object.metadata) {
         return Ok(());
     }
-    if object.range != (0..MARK_BYTES) {
+    if object.range != (0..PLACEHOLDER_BYTES) {
         let stored = object.metadata.clone();
         return check_stored(store, key, &stored).await;
     }
@@ -65,7 +65,7 @@ pub(super) async fn check_object(store: &dyn StorageAdapter, key: &Key, object: 
 }
 
 fn check_content(store: &dyn StorageAdapter, key: &Key, content: &[u8]) -> Result<()> {
-    if !is_mark(content) {
+    if !is_placeholder(content) {
         return Ok(());
     }
     let message = format!(

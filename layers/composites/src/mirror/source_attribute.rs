@@ -5,7 +5,7 @@ use std::{ops::RangeInclusive, time::SystemTime};
 use leasehold_core::{Attributes, Error, ErrorKind, Metadata, Result, Version};
 
 use crate::{
-    marks::{format_time, parse_time},
+    placeholders::{format_time, parse_time},
     reserved_attributes::ReservedAttributes,
 };
 
@@ -125,7 +125,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::marks::MARK_BYTES;
+    use crate::placeholders::PLACEHOLDER_BYTES;
 
     fn reserved() -> ReservedAttributes {
         ReservedAttributes::at_depth(1)
@@ -176,7 +176,10 @@ mod tests {
     #[test]
     fn other_values_are_distinguished() {
         let stored = |attributes| {
-            Stored::read(Metadata::new(Version::new("1"), MARK_BYTES).attributes(attributes), &reserved())
+            Stored::read(
+                Metadata::new(Version::new("1"), PLACEHOLDER_BYTES).attributes(attributes),
+                &reserved(),
+            )
         };
         assert_eq!(stored(reserved().tombstone()).unwrap(), Stored::Tombstone(None));
         assert_eq!(stored(found_tombstone(7, &reserved())).unwrap(), Stored::Tombstone(Some(7)));

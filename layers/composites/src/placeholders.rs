@@ -5,26 +5,26 @@
 
 use std::time::{Duration, SystemTime};
 
-pub(crate) use leasehold_core::safety::{MARK_BYTES, is_mark_content};
+pub(crate) use leasehold_core::safety::{PLACEHOLDER_BYTES, is_placeholder_content};
 use leasehold_core::{Body, Environment};
 
 /// The number of hexadecimal digits in the content of a mark.
-pub(crate) const MARK_DIGITS: usize = 24;
+pub(crate) const PLACEHOLDER_DIGITS: usize = 24;
 /// The attribute of a value of a caller that would otherwise be taken for a damaged mark.
-pub(crate) const LOOKS_LIKE_MARK: &str = "value";
+pub(crate) const LOOKS_LIKE_PLACEHOLDER: &str = "value";
 /// The content of a mark, followed by random digits.
 const MAGIC: &str = "leasehold-mark/1 ";
 
 /// Returns the content of a new mark.
 ///
 /// It is random, so that versions that are derived from the content differ, too.
-pub(crate) fn mark_body(environment: &Environment) -> Body {
-    Body::from(format!("{MAGIC}{}\n", &environment.random_id()[..MARK_DIGITS]))
+pub(crate) fn placeholder_body(environment: &Environment) -> Body {
+    Body::from(format!("{MAGIC}{}\n", &environment.random_id()[..PLACEHOLDER_DIGITS]))
 }
 
 /// Returns `true` for the content of a mark.
-pub(crate) fn is_mark(content: &[u8]) -> bool {
-    content.len() as u64 == MARK_BYTES && content.starts_with(MAGIC.as_bytes())
+pub(crate) fn is_placeholder(content: &[u8]) -> bool {
+    content.len() as u64 == PLACEHOLDER_BYTES && content.starts_with(MAGIC.as_bytes())
 }
 
 /// Returns the text for a time in an attribute: nanoseconds since 1970, or `-` if it is not known.
@@ -46,10 +46,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mark_has_a_fixed_size_and_random_content() {
+    fn placeholder_has_a_fixed_size_and_random_content() {
         let environment = Environment::default();
-        let [one, two] = [(); 2].map(|()| mark_body(&environment).try_into_bytes().unwrap());
-        assert_eq!(one.len() as u64, MARK_BYTES);
+        let [one, two] = [(); 2].map(|()| placeholder_body(&environment).try_into_bytes().unwrap());
+        assert_eq!(one.len() as u64, PLACEHOLDER_BYTES);
         assert_ne!(one, two);
     }
 }
