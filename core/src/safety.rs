@@ -35,7 +35,7 @@ pub use encoding::Encoding;
 pub use folder::{FOLDER, MAX_DEPTH, find_record};
 pub use frame::{Frame, KeyId, MissingKey};
 pub use gate::{DEFAULT_GRACE, Evidence, Gate, GateOptions};
-pub use grace::{Deferred, Kept, KeptValues};
+pub use grace::{Deferred, Trash, TrashedValue};
 pub use identity::Identity;
 pub use internal_folder::InternalFolder;
 pub use job_keys::is_job_key;

@@ -11,7 +11,7 @@ use crate::{Context, text::size};
 pub(crate) struct Contested {
     names: Vec<String>,
     /// The size of the values that these stores keep, without blocks.
-    kept_bytes: u64,
+    trashed_bytes: u64,
 }
 
 impl Contested {
@@ -29,7 +29,7 @@ impl Contested {
         }
         for (name, bytes) in found {
             self.names.push(name);
-            self.kept_bytes += bytes;
+            self.trashed_bytes += bytes;
         }
     }
 
@@ -53,7 +53,7 @@ impl Contested {
     /// Returns the fact and the next step, or `None` if no store is contested.
     pub(crate) fn note(&self) -> Option<(String, String)> {
         let names = self.names.join(", ");
-        let kept = match self.kept_bytes {
+        let trashed = match self.trashed_bytes {
             0 => String::new(),
             bytes => format!(" ({} are kept so far)", size(bytes)),
         };
@@ -61,7 +61,7 @@ impl Contested {
                       and then leasehold adopt in the original";
         (!self.names.is_empty()).then(|| {
             (
-                format!("A store and its clone may both use {names}, so nothing is removed there{kept}"),
+                format!("A store and its clone may both use {names}, so nothing is removed there{trashed}"),
                 advice.to_owned(),
             )
         })

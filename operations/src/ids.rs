@@ -84,7 +84,7 @@ impl SkipIds {
     /// Works like [`raise`](Self::raise), but starts from the states that the replicas keep.
     ///
     /// An older primary may not know a namespace at all.
-    pub(crate) async fn raise_above_kept(
+    pub(crate) async fn raise_above_trash(
         self,
         cx: &Context,
         stack: &Stack,

@@ -124,11 +124,11 @@ pub(crate) async fn run_moves(
 
 impl Report for MoveStats {
     fn summary(&self, mode: Mode) -> Summary {
-        let Self { copied, deleted, kept, expired, deleted_marks, postponed, .. } = *self;
+        let Self { copied, deleted, kept: trashed, expired, deleted_marks, postponed, .. } = *self;
         let json = json!({
             "copied": copied,
             "deleted": deleted,
-            "kept": kept,
+            "kept": trashed,
             "expired": expired,
             "deleted_marks": deleted_marks,
             "postponed": postponed,
@@ -137,11 +137,11 @@ impl Report for MoveStats {
         let verb = mode.pick("deleted", "would delete");
         let partitions = count(postponed as u64, "partition is", "partitions are");
         let note = format!("{partitions} not moved, because the last move was less than 24 hours ago");
-        let trash = format!("kept {kept} of them in the trash for a week; see leasehold partitions kept");
+        let trash = format!("kept {trashed} of them in the trash for a week; see leasehold partitions kept");
         Summary::new(json)
             .line(format!("{} {}", mode.pick("moved", "would move"), values(copied)))
             .line_if(deleted > 0, format!("{verb} {} from former stores", values(deleted)))
-            .line_if(kept > 0, trash)
+            .line_if(trashed > 0, trash)
             .line_if(expired > 0, format!("{verb} {} that were in the trash for a week", values(expired)))
             .line_if(deleted_marks > 0, format!("{verb} the tombstones of {}", keys(deleted_marks)))
             .message_if(postponed > 0, Severity::Note, note)

@@ -71,13 +71,13 @@ impl Report for TierPass {
     fn summary(&self, mode: Mode) -> Summary {
         let (stats, mut json) = (self.stats, pass_json(self));
         json["dry_run"] = mode.is_dry_run().into();
-        let kept = count(stats.kept, "old value stays", "old values stay")
+        let trashed = count(stats.kept, "old value stays", "old values stay")
             + " in the cold store until the grace period ends";
         let unowned = count(stats.unowned, "unused value has", "unused values have")
             + " no owner; see leasehold tier run --help";
         Summary::new(json)
             .line(describe(stats, mode))
-            .message_if(stats.kept > 0, Severity::Hint, kept)
+            .message_if(stats.kept > 0, Severity::Hint, trashed)
             .message_if(stats.unowned > 0, Severity::Hint, unowned)
             .problems(problems(self))
     }

@@ -51,7 +51,7 @@ enum MirrorCommand {
     /// Print the keys that differ
     Verify(VerifyArgs),
     /// List the trash: the deleted and overwritten values that the replicas still keep
-    Kept(KeptArgs),
+    Kept(TrashArgs),
     /// Make values in the trash the current ones
     Recover(RecoverArgs),
     /// Add, remove or replace replicas, as the stack file says
@@ -129,7 +129,7 @@ struct VerifyArgs {
 }
 
 #[derive(Args, Debug)]
-struct KeptArgs {
+struct TrashArgs {
     #[command(flatten)]
     stack: StackArgs,
     /// Write the value with this id to stdout
@@ -239,7 +239,7 @@ pub(crate) async fn run(arguments: MirrorArgs, url: Option<String>) -> Result<u8
             let sync = change.to_sync(stack.file.or(url)?);
             operation::run(VerifyMirrors { sync, contents, heal }, stack.json).await
         }
-        MirrorCommand::Kept(KeptArgs { stack, get }) => {
+        MirrorCommand::Kept(TrashArgs { stack, get }) => {
             print_trash(&stack.file.or(url)?, get, stack.json).await
         }
         MirrorCommand::Recover(RecoverArgs { stack, ids, since, .. }) => {

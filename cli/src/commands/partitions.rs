@@ -1,6 +1,6 @@
 //! The command `partitions`: shows and moves the partitions of a store.
 
-mod kept;
+mod trash;
 
 use std::ops::Range;
 
@@ -48,7 +48,7 @@ enum PartitionsCommand {
     /// Move partitions as planned, or to a certain store, and continue interrupted moves
     Move(MoveArgs),
     /// List the values that moves have deleted and keep for a week
-    Kept(kept::KeptArgs),
+    Kept(trash::TrashArgs),
 }
 
 #[derive(Args, Debug)]
@@ -105,7 +105,7 @@ pub(crate) async fn run(arguments: PartitionsArgs, url: Option<String>) -> Resul
             let (stack, _, partitioned) = open(&arguments.options).await?;
             // Inside of another combined store, the keys and values are those of that store.
             let layers = (stack.kind() == Some(Kind::Partitions)).then_some(&stack);
-            kept::run(&partitioned, layers, &arguments).await?;
+            trash::run(&partitioned, layers, &arguments).await?;
         }
     }
     Ok(0)

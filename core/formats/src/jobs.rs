@@ -3,7 +3,7 @@
 /// The notes that start a grace period.
 pub const DEFERRED: &str = "deferred/";
 /// The trash.
-pub const KEPT: &str = "kept/";
+pub const TRASH: &str = "kept/";
 /// The name of the hot store, in its cold store.
 pub const HOT_STORE: &str = "hot-store";
 /// The result of the last tier run.
@@ -22,7 +22,7 @@ pub const SYNC_OF: &str = "pass-of-";
 /// Ids, roles and origins are missing, because programs write them too.
 pub const ALL: [&str; 9] = [
     DEFERRED,
-    KEPT,
+    TRASH,
     HOT_STORE,
     LAST_TIER_RUN,
     OUTER_RECORDS,

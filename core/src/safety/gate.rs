@@ -8,7 +8,7 @@ use futures_util::future::join;
 use super::{
     FOLDER, Identity, InternalFolder,
     generation::{Pair, Standing, addresses},
-    grace::{Deferred, KeptValues},
+    grace::{Deferred, Trash},
     store_id::{ENCODED, Records},
 };
 use crate::{
@@ -65,7 +65,7 @@ pub struct Gate {
     pair: Pair,
     /// The pairs of the guards that this one includes.
     parts: Vec<Pair>,
-    kept: KeptValues,
+    trashed: Trash,
     options: GateOptions,
     is_new: bool,
     is_clone: bool,
@@ -211,9 +211,9 @@ impl Gate {
     async fn find(decider: &Store, target: &Store, name: &str, options: GateOptions) -> Result<Self> {
         let (decider, target) = Box::pin(join(Records::find(decider), Records::find(target))).await;
         let (decider, target) = (decider?, target?);
-        let kept = KeptValues::new(&target, name);
+        let trashed = Trash::new(&target, name);
         let pair = Pair { decider, target, name: name.to_owned() };
-        Ok(Self { pair, parts: Vec::new(), kept, options, is_new: true, is_clone: false, contest: None })
+        Ok(Self { pair, parts: Vec::new(), trashed, options, is_new: true, is_clone: false, contest: None })
     }
 
     /// Adds the guard of one of the stores that the deciding store combines.
@@ -286,8 +286,8 @@ impl Gate {
     }
 
     /// Returns the trash: the values that the guard keeps.
-    pub fn kept(&self) -> &KeptValues {
-        &self.kept
+    pub fn trash(&self) -> &Trash {
+        &self.trashed
     }
 
     /// Deletes a value of the target.
@@ -300,9 +300,11 @@ impl Gate {
             return Ok(());
         }
         if self.must_keep(key, evidence).await? {
-            let Some(kept) = self.keep(key, &options.precondition(), evidence).await? else { return Ok(()) };
+            let Some(trashed) = self.keep(key, &options.precondition(), evidence).await? else {
+                return Ok(());
+            };
             if self.target().capabilities().supports(Capability::ConditionalDelete) {
-                options.if_match = Some(kept);
+                options.if_match = Some(trashed);
             }
         }
         let (target, is_conditional) = (self.target().adapter(), options.if_match.is_some());
@@ -331,8 +333,8 @@ impl Gate {
             return Ok(None);
         }
         if options.precondition != Precondition::Absent && self.must_keep(key, evidence).await? {
-            let kept = self.keep(key, &options.precondition, evidence).await?;
-            options.precondition = kept.map_or(Precondition::Absent, Precondition::Matches);
+            let trashed = self.keep(key, &options.precondition, evidence).await?;
+            options.precondition = trashed.map_or(Precondition::Absent, Precondition::Matches);
         }
         self.target().adapter().put(key, body, options).await.map(Some)
     }
@@ -340,14 +342,14 @@ impl Gate {
     /// Starts the grace period of a value that seems to be unused, and leaves it in its place.
     ///
     /// It is for values that never change, and needs no copy. A later scan finds the key in
-    /// [`KeptValues::deferred`], and calls [`settle`](Self::settle).
+    /// [`Trash::deferred`], and calls [`settle`](Self::settle).
     ///
     /// # Errors
     /// The errors of the target.
     pub async fn defer(&self, key: &Key) -> Result<()> {
         match self.options.dry_run || self.is_contested() {
             true => Ok(()),
-            false => self.kept.defer(key).await,
+            false => self.trashed.defer(key).await,
         }
     }
 
@@ -360,7 +362,7 @@ impl Gate {
     pub async fn settle(&self, deferred: &Deferred, is_needed: bool) -> Result<bool> {
         let is_due = !is_needed
             && !self.is_contested()
-            && self.kept.has_ended(&deferred.note, deferred.since, self.options.grace).await?;
+            && self.trashed.has_ended(&deferred.note, deferred.since, self.options.grace).await?;
         if is_due {
             self.delete(&deferred.key, DeleteOptions::default(), Evidence::Superseded).await?;
         }
@@ -377,7 +379,7 @@ impl Gate {
     pub async fn expire(&self) -> Result<u64> {
         match self.is_contested() {
             true => Ok(0),
-            false => self.kept.expire(self.options.grace, self.options.dry_run).await,
+            false => self.trashed.expire(self.options.grace, self.options.dry_run).await,
         }
     }
 
@@ -386,7 +388,7 @@ impl Gate {
             // Each renewal of a lease would add a value that never expires.
             (_, Some(_)) if InternalFolder::Locks.contains(key) => false,
             (Evidence::Unproven, _) => true,
-            (Evidence::Superseded, Some(start)) => !self.kept.has_first(key, start).await?,
+            (Evidence::Superseded, Some(start)) => !self.trashed.has_first(key, start).await?,
             _ => false,
         })
     }
@@ -402,7 +404,7 @@ impl Gate {
         let version = object.as_ref().map(|object| object.version().clone());
         precondition.check(version.as_ref()).map_err(|error| error.with_context("get", key))?;
         if let Some(object) = object {
-            self.kept.keep(key, object, self.contest.filter(|_| evidence == Evidence::Superseded)).await?;
+            self.trashed.keep(key, object, self.contest.filter(|_| evidence == Evidence::Superseded)).await?;
         }
         Ok(version)
     }

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
-use leasehold_formats::jobs::{DEFERRED, KEPT};
+use leasehold_formats::jobs::{DEFERRED, TRASH};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -30,7 +30,7 @@ struct Note {
 /// A value that was deleted or overwritten without proof, and can still be read.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Kept {
+pub struct TrashedValue {
     /// The key that the value had.
     pub key: Key,
     /// The time at which it was deleted or overwritten.
@@ -39,7 +39,7 @@ pub struct Kept {
     pub id: String,
 }
 
-impl Kept {
+impl TrashedValue {
     /// Returns `true` if a caller has replaced the value, and only a contest has kept it.
     pub fn is_superseded(&self) -> bool {
         self.id.contains(FIRST)
@@ -61,13 +61,13 @@ pub struct Deferred {
 /// deciding store.
 #[derive(Clone, Debug)]
 #[doc(alias = "trash")]
-pub struct KeptValues {
+pub struct Trash {
     store: Store,
-    kept: String,
+    trashed: String,
     deferred: String,
 }
 
-impl KeptValues {
+impl Trash {
     /// Finds the values that the deletion guard `name` keeps in `target`.
     ///
     /// # Errors
@@ -78,14 +78,15 @@ impl KeptValues {
 
     pub(super) fn new(target: &Records, name: &str) -> Self {
         let prefix = |kind| format!("{}{kind}{name}/", target.folder);
-        Self { store: target.store.clone(), kept: prefix(KEPT), deferred: prefix(DEFERRED) }
+        Self { store: target.store.clone(), trashed: prefix(TRASH), deferred: prefix(DEFERRED) }
     }
 
     /// Lists the values in the trash, the oldest first.
-    pub fn list(&self) -> BoxStream<'static, Result<Kept>> {
-        let start = self.kept.len();
-        let kept = move |(note, key, since): (Key, _, _)| Kept { key, since, id: note[start..].to_owned() };
-        self.notes(&self.kept).map_ok(kept).boxed()
+    pub fn list(&self) -> BoxStream<'static, Result<TrashedValue>> {
+        let start = self.trashed.len();
+        let trashed =
+            move |(note, key, since): (Key, _, _)| TrashedValue { key, since, id: note[start..].to_owned() };
+        self.notes(&self.trashed).map_ok(trashed).boxed()
     }
 
     /// Reads a value in the trash with its attributes. Returns `None` if its grace period has just
@@ -93,8 +94,8 @@ impl KeptValues {
     ///
     /// # Errors
     /// The errors of [`Store::get`].
-    pub async fn get(&self, kept: &Kept) -> Result<Option<Object>> {
-        self.store.get(format!("{}{}{CONTENT}", self.kept, kept.id)).await
+    pub async fn get(&self, trashed: &TrashedValue) -> Result<Option<Object>> {
+        self.store.get(format!("{}{}{CONTENT}", self.trashed, trashed.id)).await
     }
 
     /// Lists the values whose deletion was deferred, in no particular order.
@@ -131,7 +132,7 @@ impl KeptValues {
         let add = async |sum, entry: Entry| {
             Ok(sum + if entry.key.ends_with(CONTENT) { entry.metadata.size } else { 0 })
         };
-        self.store.list(&self.kept).stream().try_fold(0, add).await
+        self.store.list(&self.trashed).stream().try_fold(0, add).await
     }
 
     /// Stores a copy of the value of `key`, and waits until it is durable.
@@ -141,17 +142,17 @@ impl KeptValues {
         let since = self.start_for(object.metadata.modified);
         let name = match contest {
             Some(start) => self.name_of_first(key, start),
-            None => format!("{}{since:012}-{}", self.kept, &self.store.environment().random_id()[..16]),
+            None => format!("{}{since:012}-{}", self.trashed, &self.store.environment().random_id()[..16]),
         };
-        let unless_kept = |written: Result<Version>| match written {
+        let unless_trashed = |written: Result<Version>| match written {
             Err(error) if contest.is_none() || !error.is_conflict() => Err(error),
             _ => Ok(()),
         };
         // A conditional write is not delayed, so its failure cannot reach another task's flush.
         let content = self.store.put(format!("{name}{CONTENT}"), object.body).if_absent();
-        unless_kept(content.attributes(object.metadata.attributes).await)?;
+        unless_trashed(content.attributes(object.metadata.attributes).await)?;
         let note = Note { format: FORMAT, key: key.as_str().to_owned(), since };
-        unless_kept(self.store.put(name, Json(note)).if_absent().await)?;
+        unless_trashed(self.store.put(name, Json(note)).if_absent().await)?;
         self.store.flush().await
     }
 
@@ -161,7 +162,7 @@ impl KeptValues {
     }
 
     fn name_of_first(&self, key: &Key, start: SystemTime) -> String {
-        format!("{}{:012}{FIRST}{:032x}", self.kept, seconds(start), fnv1a(key.as_bytes()))
+        format!("{}{:012}{FIRST}{:032x}", self.trashed, seconds(start), fnv1a(key.as_bytes()))
     }
 
     /// Starts the grace period of `key`, unless it has started already.
@@ -177,11 +178,11 @@ impl KeptValues {
 
     /// Deletes the values in the trash whose grace period has ended. Returns their number.
     pub(super) async fn expire(&self, grace: Duration, dry_run: bool) -> Result<u64> {
-        let (mut entries, mut expired) = (self.store.list(&self.kept).stream(), 0);
+        let (mut entries, mut expired) = (self.store.list(&self.trashed).stream(), 0);
         // The time is in the name, so this also finds content whose note was never written.
         while let Some(entry) = entries.try_next().await? {
             let seconds =
-                entry.key[self.kept.len()..].split_once('-').and_then(|(time, _)| time.parse().ok());
+                entry.key[self.trashed.len()..].split_once('-').and_then(|(time, _)| time.parse().ok());
             let Some(seconds) = seconds else { continue };
             if !self.has_ended(&entry.key, time(seconds), grace).await? {
                 // This name has the time at which the contest began. Stopping here would miss the

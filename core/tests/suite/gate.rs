@@ -8,7 +8,7 @@ use futures_util::TryStreamExt;
 use leasehold_core::{
     Attributes, Body, DeleteOptions, ErrorKind, Key, Middleware, Precondition, PutOptions, Result,
     StorageAdapter, Store, Version, async_trait,
-    safety::{Evidence, Gate, GateOptions, Identity, KeptValues, Origin, Refusal, StoreId},
+    safety::{Evidence, Gate, GateOptions, Identity, Origin, Refusal, StoreId, Trash},
 };
 use leasehold_memory::Memory;
 
@@ -128,7 +128,7 @@ async fn twin_that_runs_first_keeps_all_values() {
     let gate = Gate::open(twin, target, "test", NO_GRACE).await.unwrap();
     gate.check_uncontested().unwrap_err();
     gate.delete(&key("a"), DeleteOptions::default(), Evidence::Superseded).await.unwrap();
-    let deferred = gate.kept().deferred().try_next().await.unwrap().unwrap();
+    let deferred = gate.trash().deferred().try_next().await.unwrap().unwrap();
     assert!(!gate.settle(&deferred, false).await.unwrap());
     assert_eq!(gate.expire().await.unwrap(), 0);
 
@@ -175,13 +175,13 @@ async fn removal_without_proof_is_kept_for_the_grace_period() {
     assert!(target.head("deleted").await.unwrap().is_none());
     assert_eq!(gate.expire().await.unwrap(), 0);
 
-    let values = KeptValues::open(target, "test").await.unwrap();
-    let kept: Vec<_> = values.list().try_collect().await.unwrap();
-    assert_eq!(kept.len(), 2);
-    for kept in kept {
-        let object = values.get(&kept).await.unwrap().unwrap();
+    let values = Trash::open(target, "test").await.unwrap();
+    let trashed: Vec<_> = values.list().try_collect().await.unwrap();
+    assert_eq!(trashed.len(), 2);
+    for trashed in trashed {
+        let object = values.get(&trashed).await.unwrap().unwrap();
         assert_eq!(object.metadata.attributes, attributes);
-        assert_eq!(object.text().await.unwrap(), kept.key.as_str());
+        assert_eq!(object.text().await.unwrap(), trashed.key.as_str());
     }
     let gate = Gate::open(decider, target, "test", NO_GRACE).await.unwrap();
     assert_eq!(gate.expire().await.unwrap(), 2);
@@ -198,7 +198,7 @@ async fn deferred_value_is_deleted_only_if_due_and_unused() {
         [(&patient, false, false, 1), (&impatient, true, false, 0), (&impatient, false, true, 0)]
     {
         gate.defer(&key("a")).await.unwrap();
-        let deferred = gate.kept().deferred().try_next().await.unwrap().unwrap();
+        let deferred = gate.trash().deferred().try_next().await.unwrap().unwrap();
         assert_eq!(gate.settle(&deferred, is_needed).await.unwrap(), is_deleted);
         assert_eq!(target.head("a").await.unwrap().is_none(), is_deleted);
         assert_eq!(target.list("_leasehold/deferred/").await.unwrap().len(), notes);
@@ -234,9 +234,9 @@ async fn records_of_format_1_are_read_and_continued() {
     let gate = open(decider, target).await.unwrap();
     let sample = include_str!("../../../tests/samples/0.1.1/gate-address.json").trim_end();
     assert!(content(target).await.contains(&("_leasehold/gates/test".to_owned(), sample.to_owned())));
-    let kept = gate.kept().list().try_next().await.unwrap().unwrap();
-    assert_eq!(kept.key, key("a"));
-    assert_eq!(gate.kept().get(&kept).await.unwrap().unwrap().text().await.unwrap(), "old");
+    let trashed = gate.trash().list().try_next().await.unwrap().unwrap();
+    assert_eq!(trashed.key, key("a"));
+    assert_eq!(gate.trash().get(&trashed).await.unwrap().unwrap().text().await.unwrap(), "old");
 
     target.put("_leasehold/gates/test", r#"{"format":2}"#).await.unwrap();
     assert_eq!(open(decider, target).await.unwrap_err().kind(), ErrorKind::InvalidInput);
@@ -300,8 +300,8 @@ async fn trash_in_a_store_that_delays_writes_has_the_value() {
     stored.put("a", "last copy").await.unwrap();
     let gate = open(decider, &stored.clone().layer(LosesDelayedWrites.into_layer())).await.unwrap();
     gate.delete(&key("a"), DeleteOptions::default(), Evidence::Unproven).await.unwrap();
-    let kept = Vec::from_iter(content(stored).await.into_iter().filter(|(key, _)| key.contains("/kept/")));
-    assert!(kept.len() == 2 && kept.iter().any(|(_, text)| text == "last copy"), "{kept:?}");
+    let trashed = Vec::from_iter(content(stored).await.into_iter().filter(|(key, _)| key.contains("/kept/")));
+    assert!(trashed.len() == 2 && trashed.iter().any(|(_, text)| text == "last copy"), "{trashed:?}");
 }
 
 /// Loses the response to each delete, or already the request.

@@ -88,7 +88,7 @@ pub(crate) async fn erase_records(store: &Store) -> Result<()> {
     let is_erased = |key: &Key| {
         *key != record
             && key.as_str() != LayerRecord::KEY
-            && !key.trim_start_matches(FOLDER).starts_with(leasehold_formats::jobs::KEPT)
+            && !key.trim_start_matches(FOLDER).starts_with(leasehold_formats::jobs::TRASH)
     };
     let erase =
         async |entry: Entry| if is_erased(&entry.key) { store.delete(entry.key).await } else { Ok(()) };

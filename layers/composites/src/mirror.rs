@@ -8,7 +8,6 @@ mod damage;
 mod due_keys;
 mod evidence;
 mod index;
-mod kept;
 mod layers_above;
 mod link;
 mod manifest;
@@ -34,6 +33,7 @@ mod status;
 mod store;
 #[cfg(test)]
 mod tests;
+mod trash;
 mod verify;
 mod write_once;
 
@@ -56,7 +56,6 @@ use replication_task::ReplicationTask;
 
 pub(crate) use circuit_breaker::CircuitBreaker;
 pub(crate) use due_keys::DueKeys;
-pub use kept::KeptCopy;
 pub(crate) use layers_above::LayersAbove;
 pub use members::CopiesPlan;
 pub use options::MirrorOptions;
@@ -67,6 +66,7 @@ pub use restore_values::RestoreStats;
 pub(crate) use source_attribute::is_copy_or_tombstone;
 pub use status::CopyStatus;
 pub use store::MirrorStore;
+pub use trash::KeptCopy;
 pub use verify::MirrorCheck;
 
 /// The time within which a store must respond to a read, if another one can respond instead.

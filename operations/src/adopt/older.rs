@@ -43,5 +43,5 @@ pub(super) async fn sync_older(cx: &Context, stack: &Stack, skip_ids: SkipIds) -
             Err(error) => synced = Err(error),
         }
     }
-    skip_ids.raise_above_kept(cx, stack, &opened).await.and(synced)
+    skip_ids.raise_above_trash(cx, stack, &opened).await.and(synced)
 }

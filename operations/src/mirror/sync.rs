@@ -94,7 +94,7 @@ impl SyncPlan {
     pub(super) async fn finish(&self, cx: &Context) -> Result<()> {
         let Some(skip_ids) = self.recovery.filter(|_| !cx.is_dry_run()) else { return Ok(()) };
         adopt_recovered(&self.opened.store).await?;
-        skip_ids.raise_above_kept(cx, &self.stack, &self.opened).await
+        skip_ids.raise_above_trash(cx, &self.stack, &self.opened).await
     }
 }
 
@@ -175,14 +175,14 @@ pub(crate) fn sync_problems(stats: &MirrorStats) -> Vec<String> {
     describe_omitted(stats.omitted).into_iter().chain((stats.failed > 0).then_some(failed)).collect()
 }
 
-/// Says where the `kept` values are that an operation has deleted or overwritten.
-pub(crate) fn note_trash(cx: &Context, kept: u64) {
-    describe_trash(kept, cx.mode()).inspect(|note| cx.note(note));
+/// Says where the `trashed` values are that an operation has deleted or overwritten.
+pub(crate) fn note_trash(cx: &Context, trashed: u64) {
+    describe_trash(trashed, cx.mode()).inspect(|note| cx.note(note));
 }
 
-fn describe_trash(kept: u64, mode: Mode) -> Option<String> {
-    let values = count(kept, "deleted or overwritten value is", "deleted or overwritten values are");
-    (kept > 0 && !mode.is_dry_run())
+fn describe_trash(trashed: u64, mode: Mode) -> Option<String> {
+    let values = count(trashed, "deleted or overwritten value is", "deleted or overwritten values are");
+    (trashed > 0 && !mode.is_dry_run())
         .then(|| format!("{values} in the trash for the grace period; see leasehold mirror kept"))
 }
 

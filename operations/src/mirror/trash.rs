@@ -225,11 +225,11 @@ fn first_of_each_key(mut values: Vec<KeptCopy>) -> Vec<KeptCopy> {
     newest.into_values().collect()
 }
 
-/// Returns `true` if `kept` is a slot that a compaction has emptied, or whose place segments have.
+/// Returns `true` if `trashed` is a slot that a compaction has emptied, or whose place segments have.
 ///
 /// `stored` is the store below the layers of `stack`.
-async fn is_compacted_slot(stack: &Stack, stored: &Store, kept: &KeptCopy) -> Result<bool> {
-    let Some((partition, KnownKey::Slot(name))) = KnownKey::of(&kept.key) else { return Ok(false) };
+async fn is_compacted_slot(stack: &Stack, stored: &Store, trashed: &KeptCopy) -> Result<bool> {
+    let Some((partition, KnownKey::Slot(name))) = KnownKey::of(&trashed.key) else { return Ok(false) };
     let root = Key::new(format!("{partition}{ROOT}"))?;
     let decode = async |key, body| stack.decode(key, body).await?.bytes().await;
     // A damaged root must not keep the last copy of a message in the trash.
@@ -239,5 +239,5 @@ async fn is_compacted_slot(stack: &Stack, stored: &Store, kept: &KeptCopy) -> Re
     {
         return Ok(true);
     }
-    Ok(async { decode(&kept.key, kept.read().await?.0).await }.await.is_ok_and(|slot| slot.is_empty()))
+    Ok(async { decode(&trashed.key, trashed.read().await?.0).await }.await.is_ok_and(|slot| slot.is_empty()))
 }

@@ -33,7 +33,7 @@ struct State {
     /// The state of the primary in a backup, if one was made.
     backup: Option<Option<Value>>,
     replica: Option<Value>,
-    kept: Vec<Write>,
+    trashed: Vec<Write>,
     last_write: Write,
     /// Whether the last write has stored a value, and that value has reached the replica.
     is_protected: bool,
@@ -70,8 +70,8 @@ impl RollbackModel {
                 }
                 None => has_proof || self.0 == Mutation::AbsenceIsProof,
             };
-            if !is_superseded && !state.kept.contains(&replaced.write) {
-                state.kept.push(replaced.write);
+            if !is_superseded && !state.trashed.contains(&replaced.write) {
+                state.trashed.push(replaced.write);
             }
         }
         state.replica = state.primary;
@@ -131,7 +131,7 @@ impl Model for RollbackModel {
             !state.is_protected
                 || has_it(state.primary)
                 || has_it(state.replica)
-                || state.kept.contains(&state.last_write)
+                || state.trashed.contains(&state.last_write)
         })]
     }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use futures_util::future::{FutureExt, try_join};
 use leasehold_core::{
     Change, Error, Json, Result, Store,
-    safety::{Frame, Gate, GateOptions, Identity, KeptValues, Refusal, StoreId},
+    safety::{Frame, Gate, GateOptions, Identity, Refusal, StoreId, Trash},
 };
 use serde::{Deserialize, Serialize};
 
@@ -191,8 +191,8 @@ impl Link {
     }
 
     /// Returns the values that the deletion guard keeps in the trash of the replica.
-    pub(super) async fn kept(&self) -> Result<KeptValues> {
-        KeptValues::open(&self.replica, &self.gate_name()).await
+    pub(super) async fn trash(&self) -> Result<Trash> {
+        Trash::open(&self.replica, &self.gate_name()).await
     }
 
     /// Returns the error for a key whose value in the primary is older than its copy.

@@ -182,7 +182,7 @@ impl Pass<'_> {
             Ok((copied, stored)) => {
                 stats.copied += u64::from(matches!(copied, Copied::Written { .. }));
                 stats.deleted += u64::from(matches!(copied, Copied::Deleted { .. }));
-                stats.kept += u64::from(copied.is_kept());
+                stats.kept += u64::from(copied.is_trashed());
                 equal.lock().extend(stored.map(|stored| self.fingerprint(&pair, &stored)));
             }
             Err(error) => {

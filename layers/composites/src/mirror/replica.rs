@@ -159,18 +159,18 @@ pub(super) enum Copied {
     Unchanged,
     Written {
         /// Whether the previous value goes to the trash.
-        is_kept: bool,
+        is_trashed: bool,
     },
     Deleted {
-        is_kept: bool,
+        is_trashed: bool,
     },
     /// Nothing was written, because the primary has an older value than the replica.
     PrimaryIsOlder,
 }
 
 impl Copied {
-    pub(super) fn is_kept(self) -> bool {
-        matches!(self, Self::Written { is_kept: true } | Self::Deleted { is_kept: true })
+    pub(super) fn is_trashed(self) -> bool {
+        matches!(self, Self::Written { is_trashed: true } | Self::Deleted { is_trashed: true })
     }
 }
 
@@ -370,8 +370,8 @@ impl Replica {
         {
             return Ok(Copied::PrimaryIsOlder);
         }
-        let is_kept = evidence == Evidence::Unproven;
-        if is_kept {
+        let is_trashed = evidence == Evidence::Unproven;
+        if is_trashed {
             self.check_is_not_nested(key, rules).await?;
             if rules.own_write.is_some() && !rules.gate.is_dry_run() {
                 // The value may be of a primary that has replaced this one since the guard opened.
@@ -385,13 +385,17 @@ impl Replica {
                 let attributes = copy_attributes(primary.metadata, &self.attributes)?;
                 let body;
                 (body, _upload) = self.due.activity.observe(primary.body, &self.environment.clock);
-                (Copied::Written { is_kept }, body, with_read_time(attributes, read_time, &self.attributes)?)
+                (
+                    Copied::Written { is_trashed },
+                    body,
+                    with_read_time(attributes, read_time, &self.attributes)?,
+                )
             }
             // A new tombstone is needed even if the key has one or does not exist: it changes the
             // version, so that a late call with an older value fails.
             None => {
-                let had_value = is_kept || matches!(replaced, Replaced::Copy(_));
-                let effect = if had_value { Copied::Deleted { is_kept } } else { Copied::Unchanged };
+                let had_value = is_trashed || matches!(replaced, Replaced::Copy(_));
+                let effect = if had_value { Copied::Deleted { is_trashed } } else { Copied::Unchanged };
                 let attributes = with_absent_at(self.attributes.tombstone(), rules.read_at, &self.attributes);
                 (effect, placeholder_body(&self.environment), attributes)
             }

@@ -13,11 +13,11 @@ use leasehold_core::{
 use parking_lot::Mutex;
 
 use super::{
-    kept::KeptCopy,
     options::MirrorOptions,
     pass::MirrorStats,
     replica::Replica,
     status::CopyStatus,
+    trash::KeptCopy,
     verify::{CheckMode, MirrorCheck},
 };
 use crate::{
@@ -212,7 +212,7 @@ impl MirrorStore {
         let mut contested = Vec::new();
         for replica in self.replicas.iter() {
             if let Some(gate) = replica.link.check_gate().await.ok().filter(Gate::is_contested) {
-                contested.push((replica.to_string(), gate.kept().bytes().await.unwrap_or_default()));
+                contested.push((replica.to_string(), gate.trash().bytes().await.unwrap_or_default()));
             }
         }
         contested
@@ -228,7 +228,7 @@ impl MirrorStore {
     /// A list of the trash, and two reads for each value.
     #[doc(alias = "trash")]
     pub fn kept(&self) -> BoxStream<'static, Result<KeptCopy>> {
-        stream::iter(self.replicas.to_vec()).flat_map(Replica::kept).boxed()
+        stream::iter(self.replicas.to_vec()).flat_map(Replica::trash).boxed()
     }
 
     /// Makes a value from the trash the current one. The value that it replaces goes to the trash

@@ -48,7 +48,7 @@ fn mirror(primary: &Store, replicas: &[&Store]) -> Mirror {
 }
 
 /// Returns the contents of the kept values, sorted.
-async fn kept_texts(mirror: &MirrorStore) -> Vec<String> {
+async fn trashed_texts(mirror: &MirrorStore) -> Vec<String> {
     let mut texts = Vec::new();
     for value in mirror.kept().try_collect::<Vec<_>>().await.unwrap() {
         let content = value.read().await.unwrap().0.bytes().await.unwrap();

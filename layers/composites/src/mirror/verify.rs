@@ -167,7 +167,7 @@ impl Replica {
         check.different += u64::from(!is_same);
         check.healed += u64::from(repair.is_some());
         check.deleted += u64::from(matches!(repair, Some(Copied::Deleted { .. })));
-        check.kept += u64::from(repair.is_some_and(Copied::is_kept));
+        check.kept += u64::from(repair.is_some_and(Copied::is_trashed));
         if !is_same && repair.is_none() {
             check.report(key);
         }

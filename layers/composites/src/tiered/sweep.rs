@@ -64,7 +64,7 @@ impl<'a> Sweep<'a> {
             true => Ok(()),
             false => self.log.count_failure(self.settle(&note.key).await),
         };
-        visit_all(self.gate.kept().deferral_notes(), settle).await
+        visit_all(self.gate.trash().deferral_notes(), settle).await
     }
 
     /// Remembers a note and returns `true` if its time in the list is within the grace period.
@@ -79,7 +79,7 @@ impl<'a> Sweep<'a> {
 
     /// Deletes the value of a note if its grace period has ended, or the note if it is needed.
     async fn settle(&self, note: &str) -> Result<()> {
-        let Some(deferred) = &self.gate.kept().read_deferred(note).await? else { return Ok(()) };
+        let Some(deferred) = &self.gate.trash().read_deferred(note).await? else { return Ok(()) };
         let Some((key, name)) = ColdName::split(&deferred.key) else { return Ok(()) };
         let is_needed =
             self.tiers.needs(&self.tiers.slot(&key).await?, &name) || self.is_nested(&deferred.key).await?;
@@ -99,7 +99,7 @@ impl<'a> Sweep<'a> {
         if name.owner().is_some_and(|owner| owner != self.tiers.owner) {
             return Ok(());
         }
-        let (slot, note) = (self.tiers.slot(&key).await?, self.gate.kept().deferral_note(cold_key));
+        let (slot, note) = (self.tiers.slot(&key).await?, self.gate.trash().deferral_note(cold_key));
         let is_unread = self.unread.lock().contains(&hash(note.as_str()));
         if self.tiers.needs(&slot, &name) {
             if is_unread {

@@ -6,7 +6,7 @@ mod promotion;
 use std::time::Duration;
 
 use futures_util::TryStreamExt;
-use leasehold_core::{Attributes, Capability, Change, ErrorKind, Store, safety::KeptValues};
+use leasehold_core::{Attributes, Capability, Change, ErrorKind, Store, safety::Trash};
 use leasehold_layers::{Batch, Fault, FaultInjection, OperationKind};
 use leasehold_memory::Memory;
 
@@ -315,7 +315,7 @@ async fn clock_that_is_behind_starts_no_grace_before_the_write() {
     tiered.store().delete("a").await.unwrap();
     let last_week = leasehold_testkit::with_wall_time(move || written - Duration::from_secs(7 * 86_400));
     eager(&hot, &cold.clone().with_environment(last_week)).open().await.unwrap().run().await.unwrap();
-    let mut deferred = KeptValues::open(&cold, "tier").await.unwrap().deferred();
+    let mut deferred = Trash::open(&cold, "tier").await.unwrap().deferred();
     assert!(deferred.try_next().await.unwrap().unwrap().since + Duration::from_secs(1) > written);
 }
 

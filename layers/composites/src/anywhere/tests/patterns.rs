@@ -121,7 +121,7 @@ async fn write_until_refused(process: &Process, name: &str) -> Vec<String> {
     for round in 0..100 {
         let key = format!("carts/{name}-{}", round / 3);
         let result = match round % 3 == 2 && round % 2 == 0 {
-            true => process.store().delete(&key).await.map(|()| keys.retain(|kept| *kept != key)),
+            true => process.store().delete(&key).await.map(|()| keys.retain(|trashed| *trashed != key)),
             false => process.store().put(&key, "tea").await.map(|_| keys.push(key)),
         };
         if let Err(error) = result {
@@ -188,7 +188,7 @@ async fn repeated_change_refuses_an_old_primary() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn kept_value_from_before_the_pattern_is_recovered() {
+async fn trashed_value_from_before_the_pattern_is_recovered() {
     let mut world = with_primaries();
     world.stores[EU].put("carts/a", "tea").await.unwrap();
     world.merge().await;

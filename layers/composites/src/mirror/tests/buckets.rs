@@ -17,7 +17,7 @@ use leasehold_memory::Memory;
 use leasehold_testkit::{Hooked, Hooks, TestClock};
 use tokio::time::{Instant, sleep};
 
-use super::{kept_texts, memory, mirror, open, text};
+use super::{memory, mirror, open, text, trashed_texts};
 use crate::{Geo, Route};
 
 const LATENCY: Duration = Duration::from_millis(30);
@@ -208,7 +208,7 @@ async fn large_delete_reaches_a_slow_replica_without_trash() {
     assert!(time(mirror.store().flush()).await > 10 * SECOND && mirror.is_copying());
     drop(mirror);
     let mirror = open(&primary, &replica).await;
-    assert_eq!((mirror.run().await.unwrap().deleted, kept_texts(&mirror).await.len()), (0, 0));
+    assert_eq!((mirror.run().await.unwrap().deleted, trashed_texts(&mirror).await.len()), (0, 0));
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,7 +9,7 @@ use leasehold_core::{
 };
 use leasehold_testkit::with_wall_time;
 
-use super::{copied, kept_texts, memory, mirror, open, text};
+use super::{copied, memory, mirror, open, text, trashed_texts};
 use crate::{Geo, MirrorOptions, store_content::backup};
 
 /// Returns a home and its complete copy with the keys `a` and `b`.
@@ -39,7 +39,7 @@ async fn clone_of_primary_replicates_and_the_original_repairs() {
     staging.store().delete("b").await.unwrap();
     assert!(staging.run().await.unwrap().is_complete());
     assert_eq!(text(&replica, "a").await.unwrap(), "again");
-    assert_eq!(kept_texts(&staging).await, ["first", "first"]);
+    assert_eq!(trashed_texts(&staging).await, ["first", "first"]);
 
     assert!(open(&primary, &replica).await.run().await.unwrap().is_complete());
     for key in ["a", "b"] {
@@ -65,7 +65,7 @@ async fn put_if_absent_in_an_older_primary_keeps_the_copied_value() {
     let current = mirror(&restored, &[&replica]).wait_for_copies().open().await.unwrap();
     current.store().put("slot", "later").if_absent().await.unwrap();
     assert_eq!(text(&replica, "slot").await.unwrap(), "later");
-    assert_eq!(kept_texts(&current).await, ["acknowledged"]);
+    assert_eq!(trashed_texts(&current).await, ["acknowledged"]);
 }
 
 #[tokio::test]
@@ -76,14 +76,14 @@ async fn writes_of_twins_keep_the_values_of_both() {
         one.store().put(key, format!("{key} of one")).await.unwrap();
     }
     copied(&one).await;
-    assert_eq!(kept_texts(&one).await, [""; 0]);
+    assert_eq!(trashed_texts(&one).await, [""; 0]);
     let put = Operation::Put(Key::new("a").unwrap(), "a of two".into(), Default::default());
     two.store().batch(vec![put], BatchOptions::default()).await[0].as_ref().unwrap();
     two.store().delete("b").await.unwrap();
     copied(&two).await;
     one.store().put("a", "last").await.unwrap();
     copied(&one).await;
-    assert_eq!(kept_texts(&one).await, ["a of one", "a of two", "b of one"]);
+    assert_eq!(trashed_texts(&one).await, ["a of one", "a of two", "b of one"]);
 }
 
 #[tokio::test]
@@ -114,7 +114,7 @@ async fn writes_of_two_processes_in_one_primary_keep_nothing() {
         one.store().put("b", round.to_string()).if_absent().await.unwrap();
         tokio::join!(copied(&one), copied(&two));
     }
-    assert_eq!(kept_texts(&one).await, [""; 0]);
+    assert_eq!(trashed_texts(&one).await, [""; 0]);
 }
 
 #[tokio::test]
@@ -138,7 +138,7 @@ async fn regions_without_attributes_are_repaired_by_a_pass() {
     assert!(regions.run_with(MirrorOptions::default().replace_foreign()).await.unwrap().is_complete());
     assert_eq!(text(&us, "changed").await.unwrap(), "new");
     // The other kept value is that of the deleted key.
-    assert_eq!(kept_texts(&regions).await, ["old", "old"]);
+    assert_eq!(trashed_texts(&regions).await, ["old", "old"]);
 }
 
 #[tokio::test]
@@ -150,6 +150,6 @@ async fn trash_entry_is_not_older_than_its_value() {
     open(&primary, &replica.clone().with_environment(behind)).await.run().await.unwrap();
     let mirror = open(&primary, &replica).await;
     mirror.run().await.unwrap();
-    let kept: Vec<_> = mirror.kept().try_collect().await.unwrap();
-    assert!(kept[0].removed > now - week);
+    let trashed: Vec<_> = mirror.kept().try_collect().await.unwrap();
+    assert!(trashed[0].removed > now - week);
 }

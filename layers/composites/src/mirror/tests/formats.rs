@@ -33,9 +33,9 @@ async fn keeps_last(values: &[(&str, Bytes)]) -> bool {
     let failed = mirror.run().await.unwrap().failed;
     _ = mirror.heal().await;
     assert_eq!(primary.head(*key).await.unwrap(), None, "the newer release may have deleted it");
-    let is_kept = replica.get(*key).await.unwrap().unwrap().bytes().await.unwrap() == value;
-    assert_eq!(failed, u64::from(is_kept));
-    is_kept
+    let is_trashed = replica.get(*key).await.unwrap().unwrap().bytes().await.unwrap() == value;
+    assert_eq!(failed, u64::from(is_trashed));
+    is_trashed
 }
 
 fn root(format: u8, floor: u64) -> Bytes {
@@ -45,8 +45,8 @@ fn root(format: u8, floor: u64) -> Bytes {
 #[tokio::test]
 async fn slot_under_a_root_of_unknown_format_is_kept() {
     let (root_key, slot_key) = (format!("{PARTITION}{}", log::ROOT), log::slot_key(PARTITION, 0));
-    for (format, is_kept) in [(log::NEWEST_FORMAT, false), (log::NEWEST_FORMAT + 1, true)] {
-        assert_eq!(keeps_last(&[(&root_key, root(format, 1)), (&slot_key, "v".into())]).await, is_kept);
+    for (format, is_trashed) in [(log::NEWEST_FORMAT, false), (log::NEWEST_FORMAT + 1, true)] {
+        assert_eq!(keeps_last(&[(&root_key, root(format, 1)), (&slot_key, "v".into())]).await, is_trashed);
     }
 }
 

@@ -22,7 +22,7 @@ async fn duplicate(store: &Store) -> Store {
     duplicate
 }
 
-async fn kept(mirror: &MirrorStore) -> Vec<KeptCopy> {
+async fn trash(mirror: &MirrorStore) -> Vec<KeptCopy> {
     mirror.kept().try_collect().await.unwrap()
 }
 
@@ -109,7 +109,7 @@ async fn old_primary_without_a_sign_loses_no_value() {
             false => mirror.run().await.map(|stats| (stats.deleted, stats.kept)),
         };
         assert_eq!(removed.unwrap(), (1, 2));
-        for value in kept(&mirror).await {
+        for value in trash(&mirror).await {
             assert!(mirror.recover(&value).await.unwrap());
         }
         for key in ["a", "b"] {
@@ -117,7 +117,7 @@ async fn old_primary_without_a_sign_loses_no_value() {
         }
         assert_eq!(mirror.verify_contents().await.unwrap().different, 0);
         // The value that the recovery has replaced is kept, too.
-        assert_eq!(kept(&mirror).await.len(), 3);
+        assert_eq!(trash(&mirror).await.len(), 3);
     }
 }
 
@@ -156,7 +156,7 @@ async fn own_writes_and_equal_values_are_not_kept() {
     copied(&mirror).await;
     let moved = open(&duplicate(&mirror.replicas[0].link.primary).await, &replica).await;
     assert_eq!(moved.run().await.unwrap().copied, 1);
-    assert_eq!(kept(&moved).await.len(), 0);
+    assert_eq!(trash(&moved).await.len(), 0);
 }
 
 #[tokio::test]
@@ -171,11 +171,11 @@ async fn write_with_unknown_outcome_is_no_proof() {
     faults.next(OperationKind::Put, Fault::ApplyLate);
     assert!(mirror.store().put("b", "newest").await.unwrap_err().is_indeterminate());
     copied(&mirror).await;
-    assert_eq!(kept(&mirror).await[0].key.as_str(), "b");
+    assert_eq!(trash(&mirror).await[0].key.as_str(), "b");
 }
 
 #[tokio::test]
-async fn large_kept_value_expires_after_the_grace_period() {
+async fn large_trashed_value_expires_after_the_grace_period() {
     let (primary, replica) = (memory(), memory());
     let mirror = open(&primary, &replica).await;
     for byte in [1, 2] {
@@ -183,9 +183,9 @@ async fn large_kept_value_expires_after_the_grace_period() {
         assert_eq!(mirror.run().await.unwrap().expired, 0);
     }
     assert_eq!(mirror.verify_contents().await.unwrap().different, 0);
-    assert_eq!(kept(&mirror).await[0].size, 2 << 20);
+    assert_eq!(trash(&mirror).await[0].size, 2 << 20);
     assert_eq!(mirror.run_with(MirrorOptions::default().grace(Duration::ZERO)).await.unwrap().expired, 1);
-    assert_eq!(kept(&mirror).await.len(), 0);
+    assert_eq!(trash(&mirror).await.len(), 0);
 }
 
 #[tokio::test]
@@ -213,7 +213,7 @@ async fn recover_does_not_replace_the_record_of_a_lock() {
         primary.put("_locks/job", token).await.unwrap();
         mirror.run().await.unwrap();
     }
-    assert!(!mirror.recover(&kept(&mirror).await[0]).await.unwrap());
+    assert!(!mirror.recover(&trash(&mirror).await[0]).await.unwrap());
     assert_eq!(text(&primary, "_locks/job").await.unwrap(), "2");
 }
 

@@ -6,7 +6,7 @@ use leasehold_core::{Clock, ErrorKind, Store, SystemClock, safety::Refusal};
 use leasehold_layers::{FaultInjection, OperationKind, ReadOnly};
 use leasehold_testkit::{Moment, Stop, TestClock};
 
-use super::{kept_texts, keys, memory, mirror, open, text};
+use super::{keys, memory, mirror, open, text, trashed_texts};
 use crate::{MirrorStore, Route};
 
 /// Returns a mirror of `primary` with the keys `a` and `b`, and its complete copy.
@@ -39,7 +39,7 @@ async fn read_only_restore_writes_nothing_to_the_replica() {
     let drill = open(&new, &replica).await;
     drill.store().delete("a").await.unwrap();
     drill.run().await.unwrap();
-    assert_eq!(kept_texts(&drill).await.len(), 1);
+    assert_eq!(trashed_texts(&drill).await.len(), 1);
     assert!(open(&primary, &replica).await.run().await.unwrap().is_complete());
 }
 
@@ -149,7 +149,7 @@ async fn combined_primary_is_restored_into_a_single_store() {
         let extended = mirror(&new, &[&replica, &memory()]).plan_copies().await.unwrap().run().await.unwrap();
         assert!(extended.run().await.unwrap().is_complete());
         assert_eq!(
-            (keys(extended.store()).await, kept_texts(&extended).await.len()),
+            (keys(extended.store()).await, trashed_texts(&extended).await.len()),
             (vec!["a".into(), "b".into()], 0)
         );
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::TryStreamExt;
 use leasehold_core::{
     ErrorKind, Store,
-    safety::{Identity, KeptValues},
+    safety::{Identity, Trash},
 };
 use leasehold_layers::FaultInjection;
 
@@ -38,10 +38,10 @@ async fn old_copy_of_the_target_loses_no_value() {
     let stats = partitioned.run_moves(MoveOptions::default()).await.unwrap();
     assert_eq!((stats.copied, stats.deleted, stats.kept), (1, 2, 1));
     assert_eq!(text(partitioned.store(), "a").await.as_deref(), Some("latest"));
-    let values = KeptValues::open(&stores[0], "partitions").await.unwrap();
-    let kept = values.list().try_next().await.unwrap().unwrap();
-    let value = values.get(&kept).await.unwrap().unwrap().text().await.unwrap();
-    assert_eq!((kept.key.as_str(), &*value), ("b", "latest"));
+    let values = Trash::open(&stores[0], "partitions").await.unwrap();
+    let trashed = values.list().try_next().await.unwrap().unwrap();
+    let value = values.get(&trashed).await.unwrap().unwrap().text().await.unwrap();
+    assert_eq!((trashed.key.as_str(), &*value), ("b", "latest"));
 }
 
 #[tokio::test]

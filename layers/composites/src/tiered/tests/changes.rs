@@ -183,8 +183,8 @@ async fn recovery_brings_an_old_copy_up_to_date() {
         let change = TierChange::recover(eager(&old, &cold)).prefer_cold(true);
         assert_eq!(apply(change, &[&old, &cold]).await.replaced, replaced);
     }
-    let kept = cold.list("hot/").await.unwrap();
-    assert_eq!(text(&cold, &kept[0].key).await.unwrap(), "only here");
+    let trashed = cold.list("hot/").await.unwrap();
+    assert_eq!(text(&cold, &trashed[0].key).await.unwrap(), "only here");
     let tiered = open(&old, &cold).await;
     assert_eq!(tiered.run().await.unwrap().failed, 0);
     for key in ["a", "hot", "new"] {

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::SystemTime};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use leasehold_core::{
     Attributes, Body, BoxStream, Error, Key, Metadata, Object, Precondition, PutOptions, Result, Version,
-    safety::{InternalFolder, Kept, KeptValues},
+    safety::{InternalFolder, Trash, TrashedValue},
 };
 
 use super::{replica::Replica, source_attribute::Stored};
@@ -29,7 +29,7 @@ pub struct KeptCopy {
     /// The name of the store that keeps the value.
     pub copy: String,
     pub(super) source: Arc<Replica>,
-    kept: Kept,
+    trashed: TrashedValue,
     /// The version that the value had in the primary.
     version: Version,
 }
@@ -41,7 +41,7 @@ impl KeptCopy {
     /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the value is not in the
     /// trash any more.
     pub async fn read(&self) -> Result<(Body, Attributes)> {
-        let Some(object) = self.source.link.kept().await?.get(&self.kept).await? else {
+        let Some(object) = self.source.link.trash().await?.get(&self.trashed).await? else {
             let message = format!("the value {} is not in the trash any more; list the trash again", self.id);
             return Err(Error::invalid_input(message));
         };
@@ -59,7 +59,7 @@ impl KeptCopy {
 
     /// Returns `true` if the value was replaced, and is kept only because the replica is contested.
     pub fn is_superseded(&self) -> bool {
-        self.kept.is_superseded()
+        self.trashed.is_superseded()
     }
 
     fn is_refused_by(&self, current: Option<&Metadata>) -> bool {
@@ -70,20 +70,21 @@ impl KeptCopy {
 
 impl Replica {
     /// Lists the values in the trash, the oldest first.
-    pub(super) fn kept(self: Arc<Self>) -> BoxStream<'static, Result<KeptCopy>> {
+    pub(super) fn trash(self: Arc<Self>) -> BoxStream<'static, Result<KeptCopy>> {
         let list = async move {
-            let values = self.link.kept().await?;
+            let values = self.link.trash().await?;
             let list = values.list();
-            Ok::<_, Error>(list.try_filter_map(move |kept| self.clone().describe(values.clone(), kept)))
+            Ok::<_, Error>(list.try_filter_map(move |trashed| self.clone().describe(values.clone(), trashed)))
         };
         stream::once(list).try_flatten().boxed()
     }
 
-    async fn describe(self: Arc<Self>, values: KeptValues, kept: Kept) -> Result<Option<KeptCopy>> {
-        let Some(object) = values.get(&kept).await? else { return Ok(None) };
+    async fn describe(self: Arc<Self>, values: Trash, trashed: TrashedValue) -> Result<Option<KeptCopy>> {
+        let Some(object) = values.get(&trashed).await? else { return Ok(None) };
         let Metadata { size, modified, version, .. } = self.original(&object)?;
-        let (id, key, removed, copy) = (kept.id.clone(), kept.key.clone(), kept.since, self.to_string());
-        Ok(Some(KeptCopy { id, key, size, written: modified, removed, copy, source: self, kept, version }))
+        let (id, key, removed, copy) =
+            (trashed.id.clone(), trashed.key.clone(), trashed.since, self.to_string());
+        Ok(Some(KeptCopy { id, key, size, written: modified, removed, copy, source: self, trashed, version }))
     }
 
     /// Writes a value from the trash to the primary. Returns `false` if a record of coordination

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use futures_util::stream::TryStreamExt;
-use leasehold::{Stack, layers::partitioned::PartitionedStore, safety::KeptValues};
+use leasehold::{Stack, layers::partitioned::PartitionedStore, safety::Trash};
 use serde_json::json;
 
 use super::PartitionsOptions;
@@ -17,7 +17,7 @@ use crate::{
 A move keeps a value in the trash for a week if its new store has another one. Usually a process \
 has written the key during the move. If the new store was replaced by an old clone, the value in \
 the trash is the newer one. Print it with --get, and put it again.")]
-pub(super) struct KeptArgs {
+pub(super) struct TrashArgs {
     #[command(flatten)]
     pub(super) options: PartitionsOptions,
     /// Print the content of the value with this id
@@ -29,18 +29,18 @@ pub(super) struct KeptArgs {
 pub(super) async fn run(
     partitioned: &PartitionedStore,
     layers: Option<&Stack>,
-    arguments: &KeptArgs,
+    arguments: &TrashArgs,
 ) -> Result<(), CliError> {
     for (index, store) in partitioned.stores().iter().enumerate() {
-        let values = KeptValues::open(store, "partitions").await?;
+        let values = Trash::open(store, "partitions").await?;
         let mut list = values.list();
-        while let Some(kept) = list.try_next().await? {
-            let (id, key, since) = (&kept.id, kept.key.as_str(), output::rfc3339(kept.since));
+        while let Some(trashed) = list.try_next().await? {
+            let (id, key, since) = (&trashed.id, trashed.key.as_str(), output::rfc3339(trashed.since));
             match &arguments.get {
                 Some(wanted) if wanted == id => {
-                    let Some(object) = values.get(&kept).await? else { continue };
+                    let Some(object) = values.get(&trashed).await? else { continue };
                     let body = match layers {
-                        Some(stack) => stack.decode(&kept.key, object.body).await?,
+                        Some(stack) => stack.decode(&trashed.key, object.body).await?,
                         None => object.body,
                     };
                     let mut chunks = body.into_stream();
