@@ -69,7 +69,7 @@ pub(crate) async fn run_tier(cx: &Context, tiered: &TieredStore, sweep_unowned: 
 
 impl Report for TierPass {
     fn summary(&self, mode: Mode) -> Summary {
-        let (stats, mut json) = (self.stats, pass_json(self));
+        let (stats, mut json) = (self.stats, run_json(self));
         json["dry_run"] = mode.is_dry_run().into();
         let trashed = count(stats.kept, "old value stays", "old values stay")
             + " in the cold store until the grace period ends";
@@ -101,7 +101,7 @@ impl Report for TierStatus {
             "cold": {"values": usage.cold_values, "bytes": usage.cold_bytes},
             "promoted": {"bytes": promoted, "hits": hits, "misses": misses},
             "damaged": usage.damaged,
-            "last_pass": last_run.as_ref().map(pass_json),
+            "last_pass": last_run.as_ref().map(run_json),
         });
         let reads = format!("{}, {}", count(hits, "hit", "hits"), count(misses, "miss", "misses"));
         let ended = last_run.as_ref().map(|run| {
@@ -130,8 +130,8 @@ fn describe(stats: TieringStats, mode: Mode) -> String {
     )
 }
 
-fn pass_json(pass: &TierPass) -> Value {
-    let stats = pass.stats;
+fn run_json(run: &TierPass) -> Value {
+    let stats = run.stats;
     json!({
         "moved": stats.moved,
         "moved_bytes": stats.moved_bytes,
@@ -141,21 +141,21 @@ fn pass_json(pass: &TierPass) -> Value {
         "failed": stats.failed,
         "damaged": stats.damaged,
         "missing": stats.missing,
-        "complete": pass.is_complete(),
-        "problems": pass.problems,
-        "ended": rfc3339(pass.ended),
+        "complete": run.is_complete(),
+        "problems": run.problems,
+        "ended": rfc3339(run.ended),
     })
 }
 
 /// Returns the messages about what a run has missed.
-fn problems(pass: &TierPass) -> Vec<String> {
-    let mut problems = pass.problems.clone();
-    let unreadable = pass.stats.damaged + pass.stats.missing;
+fn problems(run: &TierPass) -> Vec<String> {
+    let mut problems = run.problems.clone();
+    let unreadable = run.stats.damaged + run.stats.missing;
     if unreadable > 0 {
         problems.push(format!("{} cannot be read", values(unreadable)));
     }
-    if pass.stats.failed > unreadable {
-        let failed = count(pass.stats.failed - unreadable, "value was", "values were");
+    if run.stats.failed > unreadable {
+        let failed = count(run.stats.failed - unreadable, "value was", "values were");
         problems.push(format!("{failed} not moved or deleted; run leasehold tier run again"));
     }
     problems

@@ -6,12 +6,12 @@
 mod adapter;
 mod conflict;
 mod format;
-mod pass;
 mod record;
 mod region;
 mod regions;
 mod replicas;
 mod replication;
+mod sync;
 #[cfg(test)]
 mod tests;
 

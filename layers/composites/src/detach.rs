@@ -12,7 +12,7 @@ use leasehold_core::{
 use crate::{
     agreement::{find, has_keys},
     partitioned::has_all_partitions,
-    pass::visit_all,
+    scan::visit_all,
     tiered::{is_emptied_stub, may_be_stub},
 };
 

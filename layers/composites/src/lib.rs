@@ -25,7 +25,6 @@ mod migration;
 mod mirror;
 mod overlay;
 mod partitioned;
-mod pass;
 mod phase_record;
 mod placeholders;
 mod put_copy;
@@ -33,6 +32,7 @@ mod reserved_attributes;
 mod reserved_keys;
 mod route;
 mod same_value;
+mod scan;
 mod size_limits;
 #[cfg(test)]
 mod store_content;

@@ -19,7 +19,7 @@ use leasehold_core::{
 };
 use parking_lot::Mutex;
 
-use crate::{pass::Progress, phase_record::PhaseRecord};
+use crate::{phase_record::PhaseRecord, scan::Progress};
 use adapter::MigrationAdapter;
 use finish::EndSettings;
 use records::Records;

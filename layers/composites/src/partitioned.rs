@@ -23,10 +23,10 @@ use parking_lot::Mutex;
 
 use crate::{
     agreement::{Member, agree_without_hiding, has_keys, has_unrelated_keys},
-    pass::Progress,
     phase_record::PhaseRecord,
     reserved_attributes::ReservedAttributes,
     reserved_keys::ReservedKeys,
+    scan::Progress,
 };
 use adapter::PartitionedAdapter;
 use leased_table::TableReader;

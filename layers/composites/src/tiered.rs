@@ -6,11 +6,11 @@ mod cold_name;
 mod gates;
 mod mover;
 mod outer_records;
-mod pass;
-mod pass_record;
 mod policy;
 mod promotion;
 mod read_record;
+mod run;
+mod run_record;
 mod slot;
 mod spill;
 mod stub;
@@ -31,20 +31,20 @@ use leasehold_core::{
 
 use crate::{
     agreement::{Member, agree_without_hiding},
-    pass::Progress,
+    scan::Progress,
 };
 use adapter::TieredAdapter;
 use gates::Gates;
-use pass::Pass;
-use pass_record::PassLog;
 use policy::Policy;
+use run::TierRun;
+use run_record::RunLog;
 use tiers::Tiers;
 
 pub use change::{TierChange, TierChangeReport};
 pub(crate) use cold_name::is_cold_key;
 pub(crate) use gates::GATE as TIER_GATE;
-pub use pass::TierPassOptions;
-pub use pass_record::{TierPass, TieringStats};
+pub use run::TierPassOptions;
+pub use run_record::{TierPass, TieringStats};
 pub(crate) use slot::may_be_stub;
 pub(crate) use stub::is_emptied_stub;
 pub use usage::TierUsage;
@@ -248,7 +248,7 @@ pub struct TieredStore {
     store: Store,
     tiers: Arc<Tiers>,
     /// The log of the last run that was started.
-    log: Progress<PassLog>,
+    log: Progress<RunLog>,
 }
 
 impl TieredStore {
@@ -280,7 +280,7 @@ impl TieredStore {
     /// moved value. Two requests to the hot store for each cold value, and one to each store for
     /// each value in its grace period. Another list of the cold store if a value is unused.
     pub async fn run(&self) -> Result<TieringStats> {
-        self.run_with(TierPassOptions::default()).await.map(|pass| pass.stats)
+        self.run_with(TierPassOptions::default()).await.map(|run| run.stats)
     }
 
     /// Works like [`run`](Self::run) with these options. Also returns the problems of the run.
@@ -289,7 +289,7 @@ impl TieredStore {
     /// The errors of [`run`](Self::run).
     pub async fn run_with(&self, options: TierPassOptions) -> Result<TierPass> {
         let log = self.log.start();
-        Box::pin(Pass::new(&self.tiers, &log, options).run()).await?;
+        Box::pin(TierRun::new(&self.tiers, &log, options).run()).await?;
         if self.tiers.promotion.is_none() && !options.is_dry_run {
             self.tiers.promoted.clear().await?;
         }
@@ -363,9 +363,9 @@ impl TieredStore {
     pub async fn run_every(&self, interval: Duration) {
         loop {
             match self.run_with(TierPassOptions::default()).await {
-                Ok(pass) if pass.is_complete() => {}
-                Ok(pass) => {
-                    tracing::warn!(problems = ?pass.problems, "a run of a tiered store has missed values")
+                Ok(run) if run.is_complete() => {}
+                Ok(run) => {
+                    tracing::warn!(problems = ?run.problems, "a run of a tiered store has missed values")
                 }
                 Err(error) => tracing::warn!(%error, "a run of a tiered store has failed"),
             }

@@ -41,9 +41,9 @@ pub(super) async fn omitted_replicas(part: &mut CheckedPart, stack: &Stack) {
 /// Checks that each stub has its cold value, and that the hot store is not an old clone.
 pub(super) async fn tiers(part: &mut CheckedPart, tiered: &TieredStore, max_age: Duration) -> Result<()> {
     part.add(health::composites::tiers(slice::from_ref(tiered), max_age).await?);
-    let pass = tiered.run_with(TierPassOptions::default().dry_run(true)).await?;
-    if let Some(first) = pass.problems.first() {
-        let fact = match pass.stats.damaged + pass.stats.missing {
+    let run = tiered.run_with(TierPassOptions::default().dry_run(true)).await?;
+    if let Some(first) = run.problems.first() {
+        let fact = match run.stats.damaged + run.stats.missing {
             0 => "Some cold values could not be checked".to_owned(),
             lost => format!("{} missing", count(lost, "cold value is", "cold values are")),
         };

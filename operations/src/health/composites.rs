@@ -61,26 +61,26 @@ pub async fn tiers(tiers: &[TieredStore], max_age: Duration) -> Result<Section> 
     let mut section = Section::new("Tiers", &["Store", "State", "Last run", "Moved"]);
     for tiered in tiers {
         let name = tiered.store().to_string();
-        let Some(pass) = tiered.last_pass().await? else {
+        let Some(run) = tiered.last_pass().await? else {
             let health = section.warning("No run has moved values to the cold store".to_owned(), NEXT_STEP);
             section.row(health, [name.as_str(), "never run"]);
             continue;
         };
-        let age = since(pass.ended);
-        let (health, state) = if !pass.is_complete() {
-            let fact = match pass.stats.damaged + pass.stats.missing {
+        let age = since(run.ended);
+        let (health, state) = if !run.is_complete() {
+            let fact = match run.stats.damaged + run.stats.missing {
                 0 => "The last run of the tiers was not complete".to_owned(),
                 unreadable => format!("{} of the tiers cannot be read", values(unreadable)),
             };
             (section.problem(fact, "see leasehold tier status"), "incomplete")
-        } else if is_in_future(pass.ended) {
+        } else if is_in_future(run.ended) {
             (section.unknown_age("The last run of the tiers", NEXT_STEP), "complete")
         } else if age > max_age {
             (section.warning(format!("The last run of the tiers was {}", ago(age)), NEXT_STEP), "overdue")
         } else {
             (Health::Good, "complete")
         };
-        let moved = format!("{}, {}", values(pass.stats.moved), size(pass.stats.moved_bytes));
+        let moved = format!("{}, {}", values(run.stats.moved), size(run.stats.moved_bytes));
         section.row(health, [name, state.to_owned(), ago(age), moved]);
     }
     Ok(section)

@@ -165,7 +165,7 @@ impl Report for Work {
             Self::WouldRestoreBlocks(copies) => restored("would restore", *copies),
             Self::RemovedWorkers(number) => removed(*number, "dead worker", "dead workers"),
             Self::Moved(stats) => stats.summary(mode),
-            Self::Tiered(pass) => pass.summary(mode),
+            Self::Tiered(run) => run.summary(mode),
             Self::Synced(stats) => stats.summary(mode).line_if(
                 stats.kept > 0 && !mode.is_dry_run(),
                 format!("moved {} to the trash", values(stats.kept)),

@@ -50,7 +50,7 @@ enum Action {
     /// The process that has written the key copies it.
     Copy,
     FailToCopy,
-    Pass,
+    RunSync,
     Backup,
     /// The primary is replaced by the backup. `cp -r` gives the value a new time.
     Rollback {
@@ -91,7 +91,7 @@ impl Model for RollbackModel {
         if state.last_write < MAX_WRITES {
             actions.extend([Action::Put, Action::Delete]);
         }
-        actions.extend([Action::Copy, Action::FailToCopy, Action::Pass, Action::Backup]);
+        actions.extend([Action::Copy, Action::FailToCopy, Action::RunSync, Action::Backup]);
         // The first attempt to copy follows a write immediately.
         if !state.is_untried {
             actions.extend([false, true].map(|has_new_time| Action::Rollback { has_new_time }));
@@ -115,7 +115,7 @@ impl Model for RollbackModel {
                 state.is_untried = false;
                 state.has_proof &= self.0 == Mutation::ProofOutlastsFailure;
             }
-            Action::Pass => self.copy(&mut state, false),
+            Action::RunSync => self.copy(&mut state, false),
             Action::Backup => state.backup = Some(state.primary),
             Action::Rollback { has_new_time } => {
                 let time = |value: Value| if has_new_time { last.last_write } else { value.time };

@@ -18,7 +18,7 @@ use super::{
     region::{Region, Stored, to_map},
     replication::Replication,
 };
-use crate::pass::MAX_CONCURRENT_KEYS;
+use crate::scan::MAX_CONCURRENT_KEYS;
 
 /// One of the stores of the route of a `Geo` store. The route passes only matching keys to it.
 #[derive(Debug)]

@@ -14,8 +14,8 @@ use super::{
     replicas::Replicas,
 };
 use crate::{
-    merge_lists::merge_lists, pass::visit_all, reserved_attributes::ReservedAttributes,
-    reserved_keys::ReservedKeys,
+    merge_lists::merge_lists, reserved_attributes::ReservedAttributes, reserved_keys::ReservedKeys,
+    scan::visit_all,
 };
 
 /// The size of the largest value. Each write reads and writes all values of its key.

@@ -11,10 +11,10 @@ use parking_lot::Mutex;
 use tokio::{runtime::Handle, task::JoinSet};
 
 use super::{record::Record, region::Region, regions::Regions, replicas::Replicas};
-use crate::{mirror::MirrorStats, pass::MAX_CONCURRENT_KEYS};
+use crate::{mirror::MirrorStats, scan::MAX_CONCURRENT_KEYS};
 
 /// The time between two attempts of a sync that finds forgotten keys.
-const PASS_PAUSE: Duration = Duration::from_secs(60);
+const SYNC_PAUSE: Duration = Duration::from_secs(60);
 
 /// The writes of one process, and the tasks that replicate them. The tasks end when it is dropped.
 #[derive(Debug)]
@@ -121,18 +121,18 @@ async fn send_due_keys(local: &Arc<Region>, region: &Arc<Region>) {
 /// Runs a sync after more keys were due than are remembered.
 async fn send_forgotten_keys(regions: &Regions, region: &Region) {
     loop {
-        region.due.wait_until_pass_is_needed().await;
+        region.due.wait_until_sync_is_needed().await;
         let mut last_failed = 0;
         while region.due.has_overflowed() {
             let (overflows, stats) = (region.due.overflows(), Mutex::<MirrorStats>::default());
-            match Box::pin(regions.run_pass(false, &stats)).await {
+            match Box::pin(regions.run_sync(false, &stats)).await {
                 // Keys that fail in each sync must not start another one.
                 Ok(()) if [0, last_failed].contains(&stats.lock().failed) => region.due.cover(overflows),
                 Ok(()) => last_failed = stats.lock().failed,
                 Err(error) => tracing::warn!(%error, "a sync of the regions has failed"),
             }
             if region.due.has_overflowed() {
-                regions.local.environment.clock.sleep(PASS_PAUSE).await;
+                regions.local.environment.clock.sleep(SYNC_PAUSE).await;
             }
         }
     }

@@ -165,7 +165,7 @@ async fn write_with_a_lost_reply_is_unknown_and_replicated() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn forgotten_keys_are_replicated_by_a_pass() {
+async fn forgotten_keys_are_replicated_by_a_sync() {
     let world = World::new();
     let [eu, us, _] = world.start_all().await;
     us.set_isolated(true);

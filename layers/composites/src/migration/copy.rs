@@ -8,7 +8,7 @@ use leasehold_core::{
 use parking_lot::Mutex;
 
 use super::{records::refuse_second_encoding, stores::Stores};
-use crate::pass;
+use crate::scan;
 
 /// The progress or the result of [`MigratingStore::copy`](super::MigratingStore::copy).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl Stores {
             }
             Ok(())
         };
-        pass::copy_all(self.uncopied(None), copy).await?;
+        scan::copy_all(self.uncopied(None), copy).await?;
         if stats.lock().failed == 0 {
             LayerRecord::of_values(&self.old).await?.give_to(&self.new, true).await?;
             self.overlay.new.flush().await?;

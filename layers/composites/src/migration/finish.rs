@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 
 use super::{copy::CopyStats, stores::Stores};
 use crate::{
-    pass::visit_all,
     placeholders::{PLACEHOLDER_BYTES, is_placeholder},
+    scan::visit_all,
 };
 
 /// The conditions under which a migration can end.

@@ -18,9 +18,9 @@ use super::{
     replication_task::ReplicationTask, write_once::is_write_once,
 };
 use crate::{
-    pass::MAX_CONCURRENT_KEYS,
     reserved_attributes::{ATTRIBUTE_BYTES, ReservedAttributes},
     reserved_keys::{FOLDER, ReservedKeys},
+    scan::MAX_CONCURRENT_KEYS,
 };
 
 pub(crate) struct MirrorAdapter {

@@ -35,7 +35,7 @@ pub(crate) struct DueKeys {
     /// Notified when a claim has ended.
     finished: Notify,
     /// Notified when keys were forgotten, and most of the others are copied.
-    needs_pass: Notify,
+    needs_sync: Notify,
     pub(crate) activity: Activity,
 }
 
@@ -298,7 +298,7 @@ impl DueKeys {
             state.keys.remove(&key);
             self.update_has_keys(state);
             if state.overflows != state.covered_overflows && state.keys.len() < MAX_KEYS / 2 {
-                self.needs_pass.notify_one();
+                self.needs_sync.notify_one();
             }
             return;
         }
@@ -332,8 +332,8 @@ impl DueKeys {
     }
 
     /// Waits until a sync should find the keys that were forgotten.
-    pub(crate) async fn wait_until_pass_is_needed(&self) {
-        self.needs_pass.notified().await;
+    pub(crate) async fn wait_until_sync_is_needed(&self) {
+        self.needs_sync.notified().await;
     }
 
     /// Returns `true` if keys were forgotten because too many were due.

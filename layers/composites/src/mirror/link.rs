@@ -9,7 +9,7 @@ use leasehold_core::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{options::MirrorOptions, report::PassReport};
+use super::{options::MirrorOptions, report::SyncReport};
 use crate::{
     agreement::{find, unrecorded_replica},
     gates::PartGates,
@@ -39,13 +39,13 @@ pub(super) struct Link {
 ///
 /// The replica contains this record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct PassRecord {
+pub(super) struct SyncRecord {
     /// The random ID of the primary.
     #[serde(rename = "home")]
     pub(super) primary: String,
     /// The number of syncs in which no key failed.
     #[serde(rename = "passes")]
-    pub(super) passes: u64,
+    pub(super) syncs: u64,
     /// The number of syncs that have compared all keys, and could not copy some.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     partial: Option<u64>,
@@ -57,18 +57,18 @@ pub(super) struct PassRecord {
     pub(super) address: Option<String>,
 }
 
-impl PassRecord {
+impl SyncRecord {
     /// Returns the end of the last complete sync.
-    pub(super) fn last_pass(&self) -> Option<SystemTime> {
+    pub(super) fn last_sync(&self) -> Option<SystemTime> {
         let last = SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(self.last));
-        last.filter(|_| self.passes > 0 && self.last > 0)
+        last.filter(|_| self.syncs > 0 && self.last > 0)
     }
 
     /// Returns the number of syncs that have compared all keys. It is the clock of tombstones.
     ///
     /// Releases up to 0.1.2 count only `passes`. With the lower number, tombstones stay longer.
     pub(super) fn scans(&self) -> u64 {
-        self.passes.saturating_add(self.partial.unwrap_or(0))
+        self.syncs.saturating_add(self.partial.unwrap_or(0))
     }
 
     /// Returns this record with the current name of the primary of `link`.
@@ -124,9 +124,9 @@ impl Link {
     pub(super) async fn replace_primary(&self) -> Result<()> {
         self.gates().replace_decider(GateOptions::default()).await?;
         let primary = self.ensure_primary_id().await?;
-        let follow = |record: Option<PassRecord>| {
+        let follow = |record: Option<SyncRecord>| {
             Change::Put(
-                PassRecord { primary: primary.clone(), ..record.unwrap_or_default() }.seen_through(self),
+                SyncRecord { primary: primary.clone(), ..record.unwrap_or_default() }.seen_through(self),
             )
         };
         self.replica.update_json(self.record_key(), follow).await.map(drop)
@@ -134,7 +134,7 @@ impl Link {
 
     /// Gives a restored store the ids and the age of the primary that the replica follows.
     pub(super) async fn inherit(&self) -> Result<()> {
-        let Some(record) = self.pass_record().await? else { return Ok(()) };
+        let Some(record) = self.sync_record().await? else { return Ok(()) };
         self.primary.put(self.id_key(), record.primary).await?;
         Gate::inherit(&self.primary, &self.replica, &self.gate_name()).await
     }
@@ -144,7 +144,7 @@ impl Link {
     /// # Errors
     /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if it names another one.
     pub(super) async fn check_primary(&self) -> Result<bool> {
-        let (record, early_id) = Box::pin(try_join(self.pass_record(), self.primary_id().map(Ok))).await?;
+        let (record, early_id) = Box::pin(try_join(self.sync_record(), self.primary_id().map(Ok))).await?;
         match record {
             None => Ok(false),
             Some(record) if Some(&record.primary) == early_id?.as_ref() => Ok(true),
@@ -160,7 +160,7 @@ impl Link {
     }
 
     /// Returns the record, or `None` if nothing was copied yet.
-    pub(super) async fn pass_record(&self) -> Result<Option<PassRecord>> {
+    pub(super) async fn sync_record(&self) -> Result<Option<SyncRecord>> {
         match self.replica.get(self.record_key()).await? {
             Some(object) => object.json().await.map(Some),
             None => Ok(None),
@@ -170,12 +170,12 @@ impl Link {
     /// Counts a sync that has compared all keys.
     ///
     /// A clone does not record its name, or a restore would take it for the lost primary.
-    pub(super) async fn count_pass(&self, report: &PassReport, is_clone: bool) -> Result<()> {
+    pub(super) async fn count_sync(&self, report: &SyncReport, is_clone: bool) -> Result<()> {
         let Some(object) = self.replica.get(self.record_key()).await? else { return Ok(()) };
         let version = object.version().clone();
-        let record = object.json::<PassRecord>().await?;
+        let record = object.json::<SyncRecord>().await?;
         let mut record = if is_clone { record } else { record.seen_through(self) };
-        *(if report.failed == 0 { &mut record.passes } else { record.partial.get_or_insert(0) }) += 1;
+        *(if report.failed == 0 { &mut record.syncs } else { record.partial.get_or_insert(0) }) += 1;
         if report.missed().is_none() {
             let now = self.primary.environment().clock.wall().duration_since(SystemTime::UNIX_EPOCH);
             record.last = now.unwrap_or_default().as_secs();
@@ -234,7 +234,7 @@ impl Link {
     ///
     /// A clone in another place has not replaced the original.
     pub(super) async fn adopt_backup(&self, is_dry_run: bool) -> Result<bool> {
-        let address = self.pass_record().await?.and_then(|record| record.address);
+        let address = self.sync_record().await?.and_then(|record| record.address);
         Ok(address.is_none_or(|address| address == self.primary.to_string())
             && self.check_primary().await?
             && self.adopt_clones(is_dry_run).await?)
@@ -258,7 +258,7 @@ impl Link {
     async fn tie(&self, gate: Result<Gate>, is_tied: bool) -> Result<Gate> {
         let gate = gate.map_err(explain_refusal)?;
         if !is_tied && !gate.is_dry_run() {
-            let record = PassRecord { primary: self.ensure_primary_id().await?, ..Default::default() }
+            let record = SyncRecord { primary: self.ensure_primary_id().await?, ..Default::default() }
                 .seen_through(self);
             match self.replica.put(self.record_key(), Json(record)).if_absent().await {
                 Err(error) if error.is_conflict() => _ = self.check_primary().await?,
@@ -330,20 +330,20 @@ mod tests {
     #[test]
     fn record_matches_the_sample() {
         let record =
-            PassRecord { primary: "7f".to_owned(), passes: 2, last: 1_700_000_000, ..Default::default() };
+            SyncRecord { primary: "7f".to_owned(), syncs: 2, last: 1_700_000_000, ..Default::default() };
         assert_eq!(
-            record.last_pass(),
+            record.last_sync(),
             SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(1_700_000_000))
         );
         assert_eq!(Json(&record).to_bytes().unwrap(), r#"{"home":"7f","passes":2,"last":1700000000}"#);
-        assert_eq!(PassRecord { passes: 0, ..record }.last_pass(), None);
+        assert_eq!(SyncRecord { syncs: 0, ..record }.last_sync(), None);
     }
 
     #[test]
     fn record_with_partial_syncs_matches_the_sample() {
         let sample = r#"{"home":"7f","passes":0,"partial":3,"last":0}"#;
-        let record: PassRecord = Json::from_bytes(sample.as_bytes()).unwrap();
-        assert_eq!((record.scans(), record.last_pass()), (3, None));
+        let record: SyncRecord = Json::from_bytes(sample.as_bytes()).unwrap();
+        assert_eq!((record.scans(), record.last_sync()), (3, None));
         assert_eq!(Json(&record).to_bytes().unwrap(), sample);
     }
 }

@@ -20,7 +20,7 @@ use leasehold_formats::{
 };
 
 use super::replica::{Copied, CopyRules, Replaced, Replica};
-use crate::pass::copy_all;
+use crate::scan::copy_all;
 
 /// The place of a key in the order. A manifest is the root of a partition, or a catalog.
 #[derive(Debug, PartialEq, Eq)]

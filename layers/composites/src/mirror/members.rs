@@ -198,7 +198,7 @@ async fn check_may_return(link: &Link, replica: &Record, primary: &Record) -> Re
     if replica.id == primary.id {
         return if replica.changing.is_some() { Ok(()) } else { replica.check_clone(&link.replica, primary) };
     }
-    match link.pass_record().await?.and_then(|record| record.address) {
+    match link.sync_record().await?.and_then(|record| record.address) {
         Some(other) if other != link.primary.to_string() => {
             let message = format!(
                 "the store was last synced with {other}, which may still need it; check the URLs, or use an empty store"

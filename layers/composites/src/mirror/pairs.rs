@@ -11,7 +11,7 @@ use leasehold_core::{
 };
 
 use super::{manifest::Order, replica::Replica};
-use crate::{merge_lists::merge_lists, pass::visit_at_a_time, reserved_keys::FOLDER};
+use crate::{merge_lists::merge_lists, reserved_keys::FOLDER, scan::visit_at_a_time};
 
 /// The number of keys that are in memory at the same time. Each batch is one part of the index.
 const BATCH_KEYS: usize = 4096;

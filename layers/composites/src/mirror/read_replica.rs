@@ -107,8 +107,8 @@ impl Replica {
     /// Before that, a key that it lacks can exist in the primary for a long time.
     pub(super) async fn is_complete(&self) -> Result<bool> {
         if !self.is_complete.load(Ordering::Relaxed) {
-            let record = self.link.pass_record().await?;
-            self.is_complete.store(record.is_some_and(|record| record.passes > 0), Ordering::Relaxed);
+            let record = self.link.sync_record().await?;
+            self.is_complete.store(record.is_some_and(|record| record.syncs > 0), Ordering::Relaxed);
         }
         Ok(self.is_complete.load(Ordering::Relaxed))
     }

@@ -117,7 +117,7 @@ pub(super) struct CopyRules<'a> {
 }
 
 impl<'a> CopyRules<'a> {
-    pub(super) fn of_pass(gate: &'a Gate, options: MirrorOptions) -> Self {
+    pub(super) fn of_sync(gate: &'a Gate, options: MirrorOptions) -> Self {
         let MirrorOptions { accepts_older_primary: accepts_older, replaces_foreign, .. } = options;
         Self {
             gate,
@@ -132,7 +132,7 @@ impl<'a> CopyRules<'a> {
     }
 
     pub(super) fn of_repair(gate: &'a Gate, options: MirrorOptions) -> Self {
-        Self { is_repair: true, ..Self::of_pass(gate, options) }
+        Self { is_repair: true, ..Self::of_sync(gate, options) }
     }
 
     /// Returns `true` if a write of this process has replaced the value that was `copied`.

@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::{due_keys::PAUSES, options::MirrorOptions, own_write::OwnWrite, replica::Replica};
-use crate::pass::MAX_CONCURRENT_KEYS;
+use crate::scan::MAX_CONCURRENT_KEYS;
 
 /// The time for which a flush leaves the due keys to the task of another runtime, which may be idle.
 const HEAD_START: Duration = Duration::from_secs(1);
@@ -119,10 +119,10 @@ async fn copy_due_keys(replica: Arc<Replica>) {
 /// Runs a sync after more keys were due than are remembered. Until then, reads use the primary.
 async fn copy_forgotten_keys(replica: Arc<Replica>) {
     loop {
-        replica.due.wait_until_pass_is_needed().await;
+        replica.due.wait_until_sync_is_needed().await;
         while replica.due.has_overflowed() {
             if let Err(error) =
-                replica.clone().run_pass(MirrorOptions::default().keep_trash(), 0, 1, &Mutex::default()).await
+                replica.clone().run_sync(MirrorOptions::default().keep_trash(), 0, 1, &Mutex::default()).await
             {
                 tracing::warn!(%error, "a sync of a mirror has failed");
             }

@@ -10,10 +10,10 @@ const FORMAT: u32 = 1;
 
 /// The result of the last sync that ended. The replica contains this record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct PassReport {
+pub(super) struct SyncReport {
     /// The number of counted syncs before this one. Older programs count syncs without a report.
     #[serde(rename = "passes")]
-    pub(super) passes: u64,
+    pub(super) syncs: u64,
     /// The number of keys in the primary.
     pub(super) keys: u64,
     /// The number of keys that could not be compared or copied.
@@ -28,7 +28,7 @@ pub(super) struct PassReport {
     pub(super) older: Option<String>,
 }
 
-impl PassReport {
+impl SyncReport {
     /// Describes what the sync has missed. Returns `None` if it was complete.
     pub(super) fn missed(&self) -> Option<String> {
         let reasons = [
@@ -43,16 +43,16 @@ impl PassReport {
 
 impl Link {
     /// Returns the report of the last sync, or an empty one if there is none.
-    pub(super) async fn report(&self) -> Result<PassReport> {
+    pub(super) async fn report(&self) -> Result<SyncReport> {
         let Some(object) = self.replica.get(self.report_key()).await? else {
-            return Ok(PassReport::default());
+            return Ok(SyncReport::default());
         };
         let bytes = object.bytes().await?;
         match versioned::decode(format_args!("{:?}", self.report_key()), &bytes, FORMAT) {
             // The next sync replaces a damaged report. Until then, the replica counts as
             // incomplete.
             Err(error) if error.kind() == ErrorKind::Corrupt => {
-                Ok(PassReport { error: Some("its report is damaged".to_owned()), ..Default::default() })
+                Ok(SyncReport { error: Some("its report is damaged".to_owned()), ..Default::default() })
             }
             report => report.map_err(|error| error.with_store(&self.replica)),
         }
@@ -63,7 +63,7 @@ impl Link {
         self.report().await?.older.map_or(Ok(()), |key| Err(self.older_primary(&key)))
     }
 
-    pub(super) async fn put_report(&self, content: &PassReport) -> Result<()> {
+    pub(super) async fn put_report(&self, content: &SyncReport) -> Result<()> {
         self.replica.put(self.report_key(), versioned::encode(FORMAT, content)?).await.map(drop)
     }
 
@@ -79,12 +79,12 @@ mod tests {
     #[test]
     fn report_matches_the_sample() {
         let sample = r#"{"format":1,"passes":3,"keys":9,"failed":2,"omitted":1,"error":null,"index":{"slot":1,"parts":4}}"#;
-        let report: PassReport = versioned::decode("the sample", sample.as_bytes(), FORMAT).unwrap();
+        let report: SyncReport = versioned::decode("the sample", sample.as_bytes(), FORMAT).unwrap();
         assert_eq!(versioned::encode(FORMAT, &report).unwrap(), sample);
         assert_eq!(
             report.missed().unwrap(),
             "the last sync could not copy 2 of the keys, and 1 of the names in the primary are not valid keys"
         );
-        assert_eq!(PassReport::default().missed(), None);
+        assert_eq!(SyncReport::default().missed(), None);
     }
 }

@@ -132,7 +132,7 @@ impl RestorePlan {
             let primary = NewPrimary::check(&members[*index], sources, &plan.reserved.composite).await?;
             let survey = primary.sources.survey().await?;
             (plan.values, plan.bytes) = (plan.values + survey.values, plan.bytes + survey.bytes);
-            plan.last_pass = plan.last_pass.into_iter().chain(survey.last_pass).min();
+            plan.last_pass = plan.last_pass.into_iter().chain(survey.last_sync).min();
             plan.gaps.extend(survey.gaps);
             plan.is_filled &= primary.is_filled();
             plan.is_outdated |= primary.is_outdated().await?;
@@ -343,7 +343,7 @@ async fn find_depth(
     for depth in least.depth()..=MAX_DEPTH {
         reserved.deepen(depth);
         for replica in sources(&reserved).0 {
-            if let Some(record) = replica.link.pass_record().await? {
+            if let Some(record) = replica.link.sync_record().await? {
                 return Ok((reserved, Some(record.primary)));
             }
         }
@@ -356,7 +356,7 @@ async fn find_depth(
 async fn check_sources(sources: &Sources, has_record: &[bool]) -> Result<BTreeSet<String>> {
     let (mut first_primary, mut addresses) = (None, BTreeSet::new());
     for (replica, has_record) in sources.0.iter().zip(has_record) {
-        let message = match replica.link.pass_record().await? {
+        let message = match replica.link.sync_record().await? {
             None if *has_record => continue,
             None => "the store is not a replica of a mirror, so nothing was restored; check the URL",
             // An interrupted restore has made it follow the new primary.

@@ -19,9 +19,9 @@ use super::{
     verify::MAX_REPORTED_KEYS,
 };
 use crate::{
-    pass::{copy_all, visit_all},
     put_copy::put_copy,
     same_value::read_digest,
+    scan::{copy_all, visit_all},
 };
 
 /// The progress or the result of [`RestorePlan::run`](super::RestorePlan::run).
@@ -49,7 +49,7 @@ pub(super) struct Sources(pub(super) Vec<Arc<Replica>>);
 pub(super) struct Survey {
     pub(super) values: u64,
     pub(super) bytes: u64,
-    pub(super) last_pass: Option<SystemTime>,
+    pub(super) last_sync: Option<SystemTime>,
     pub(super) gaps: Vec<String>,
     /// The number of values without the attribute of a replicated value.
     unmarked: u64,
@@ -140,17 +140,17 @@ impl Sources {
             };
             let listed = replica.stored_entries().inspect_ok(|_| entries += 1);
             visit_all(listed, count).await?;
-            match last_complete_pass(replica, entries).await? {
+            match last_complete_sync(replica, entries).await? {
                 Ok(time) => {
                     let mut survey = survey.lock();
-                    survey.last_pass = survey.last_pass.max(Some(time));
+                    survey.last_sync = survey.last_sync.max(Some(time));
                 }
                 Err(gap) => gaps.push(format!("{replica} is not complete: {gap}")),
             }
         }
         let mut survey = survey.into_inner();
         // One complete replica is enough.
-        if survey.last_pass.is_none() {
+        if survey.last_sync.is_none() {
             survey.gaps = gaps;
         }
         if survey.unmarked > 0 {
@@ -363,11 +363,11 @@ async fn is_damaged(replica: &Replica, key: &Key) -> bool {
 
 /// Returns the end of the last complete sync over a replica with this number of entries, or the
 /// reason why the replica is not complete.
-async fn last_complete_pass(replica: &Replica, entries: u64) -> Result<Result<SystemTime, String>> {
-    let (record, report) = (replica.link.pass_record().await?, replica.link.report().await?);
+async fn last_complete_sync(replica: &Replica, entries: u64) -> Result<Result<SystemTime, String>> {
+    let (record, report) = (replica.link.sync_record().await?, replica.link.report().await?);
     // Each key of that sync has a value or a tombstone until the next one has ended.
-    let is_last_report = record.as_ref().is_some_and(|record| record.passes == report.passes + 1);
-    Ok(match (report.missed(), record.and_then(|record| record.last_pass())) {
+    let is_last_report = record.as_ref().is_some_and(|record| record.syncs == report.syncs + 1);
+    Ok(match (report.missed(), record.and_then(|record| record.last_sync())) {
         (Some(missed), _) => Err(missed),
         (None, None) => Err("no sync has compared all keys".to_owned()),
         (None, Some(_)) if is_last_report && entries < report.keys => {

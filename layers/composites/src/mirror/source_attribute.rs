@@ -75,10 +75,10 @@ pub(super) fn copy_attributes(metadata: Metadata, reserved: &ReservedAttributes)
     reserved.add(metadata.attributes, ATTRIBUTE, &source)
 }
 
-/// Returns the attributes of a tombstone that a sync has found. `passes` is the number of complete
+/// Returns the attributes of a tombstone that a sync has found. `syncs` is the number of complete
 /// syncs before.
-pub(super) fn found_tombstone(passes: u64, reserved: &ReservedAttributes) -> Attributes {
-    reserved.add(reserved.tombstone(), FOUND, &passes.to_string()).expect("the name and the value are valid")
+pub(super) fn found_tombstone(syncs: u64, reserved: &ReservedAttributes) -> Attributes {
+    reserved.add(reserved.tombstone(), FOUND, &syncs.to_string()).expect("the name and the value are valid")
 }
 
 /// Adds the time at which the primary lacked the key to the attributes of a `tombstone`.

@@ -48,7 +48,7 @@ impl CopyStatus {
 impl Replica {
     pub(super) async fn status(&self) -> CopyStatus {
         let backlog = self.due.backlog(self.environment.clock.monotonic());
-        let records = async { Ok((self.link.pass_record().await?, self.link.report().await?)) };
+        let records = async { Ok((self.link.sync_record().await?, self.link.report().await?)) };
         let ((record, report), error) = match records.await {
             Ok(records) => (records, self.refusal().await),
             Err(error) => (Default::default(), Some(error)),
@@ -59,7 +59,7 @@ impl Replica {
             due_keys: backlog.keys,
             oldest_due: backlog.oldest,
             needs_pass: backlog.has_overflowed,
-            last_pass: record.and_then(|record| record.last_pass()),
+            last_pass: record.and_then(|record| record.last_sync()),
             error,
             missed: report.missed(),
             failed: report.failed,

@@ -14,15 +14,15 @@ use parking_lot::Mutex;
 
 use super::{
     options::MirrorOptions,
-    pass::MirrorStats,
     replica::Replica,
     status::CopyStatus,
+    sync::MirrorStats,
     trash::KeptCopy,
     verify::{CheckMode, MirrorCheck},
 };
 use crate::{
     anywhere::{GeoConflict, Replication},
-    pass::Progress,
+    scan::Progress,
 };
 
 /// An open [`Mirror`](super::Mirror) or [`Geo`](crate::Geo) store. Cloning is cheap.
@@ -97,15 +97,15 @@ impl MirrorStore {
             }
         }
         let merged = match &self.anywhere {
-            Some(anywhere) => Box::pin(anywhere.regions().run_pass(options.gate.dry_run, &counters)).await,
+            Some(anywhere) => Box::pin(anywhere.regions().run_sync(options.gate.dry_run, &counters)).await,
             None => Ok(()),
         };
         let unmerged = counters.lock().failed + u64::from(merged.is_err());
-        let passes = self
+        let syncs = self
             .replicas
             .iter()
-            .map(|replica| replica.clone().run_pass(options, unmerged, self.replicas.len(), &counters));
-        join_all(passes).await.into_iter().chain([merged]).collect::<Result<()>>()?;
+            .map(|replica| replica.clone().run_sync(options, unmerged, self.replicas.len(), &counters));
+        join_all(syncs).await.into_iter().chain([merged]).collect::<Result<()>>()?;
         Ok(*counters.lock())
     }
 
@@ -116,7 +116,7 @@ impl MirrorStore {
     pub async fn merge_regions(&self) -> Result<MirrorStats> {
         let counters = Mutex::default();
         if let Some(anywhere) = &self.anywhere {
-            Box::pin(anywhere.regions().run_pass(false, &counters)).await?;
+            Box::pin(anywhere.regions().run_sync(false, &counters)).await?;
         }
         Ok(counters.into_inner())
     }

@@ -131,7 +131,7 @@ async fn writes_are_copied_in_the_background() {
 }
 
 #[tokio::test]
-async fn pass_copies_what_other_processes_left() {
+async fn sync_copies_what_other_processes_left() {
     let (primary, replica) = (memory(), memory());
     primary.put("existing", "1").await.unwrap();
     let mirror = open(&primary, &replica).await;
@@ -154,7 +154,7 @@ async fn pass_copies_what_other_processes_left() {
 }
 
 #[tokio::test]
-async fn tombstone_is_deleted_by_the_second_complete_pass() {
+async fn tombstone_is_deleted_by_the_second_complete_sync() {
     let (primary, replica) = (memory(), memory());
     let mirror = open(&primary, &replica).await;
     mirror.store().put("k", "1").await.unwrap();
@@ -364,7 +364,7 @@ async fn late_copy_does_not_replace_a_newer_value_with_the_same_version() {
             None => primary.delete("k").await.unwrap(),
         }
         let late = gates.hold(OperationKind::Put);
-        let pass = tokio::spawn(async move { copy_key(&slow).await });
+        let sync = tokio::spawn(async move { copy_key(&slow).await });
         while !late.has_arrived() {
             tokio::task::yield_now().await;
         }
@@ -372,7 +372,7 @@ async fn late_copy_does_not_replace_a_newer_value_with_the_same_version() {
         primary.put("k", "on").await.unwrap();
         mirror.run().await.unwrap();
         late.open();
-        pass.await.unwrap();
+        sync.await.unwrap();
         assert_eq!(text(&replica, "k").await.unwrap(), "on");
     }
 }

@@ -8,7 +8,7 @@ use leasehold_core::{
 use parking_lot::Mutex;
 
 use super::{MoveStats, PartitionedStore, leased_table::LeasedTable};
-use crate::{overlay::Overlay, pass::visit_all};
+use crate::{overlay::Overlay, scan::visit_all};
 
 impl PartitionedStore {
     /// Deletes the values of moved partitions from the stores that had them.

@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     agreement::{inner_store, refuse_inner_store},
-    pass::visit_all,
+    scan::visit_all,
 };
 
 impl PartitionedStore {

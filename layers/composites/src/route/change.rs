@@ -17,10 +17,10 @@ use super::{
 };
 use crate::{
     agreement::{MemberChange, find, inner_store, refuse_inner_store},
-    pass::{copy_all, visit_all},
     put_copy::put_copy,
     reserved_keys::{FOLDER, ReservedKeys, is_origin},
     same_value::has_same_content,
+    scan::{copy_all, visit_all},
     size_limits::check_fits,
 };
 

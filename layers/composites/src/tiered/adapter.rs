@@ -13,8 +13,8 @@ use leasehold_core::{
 };
 
 use super::{
-    pass::{Pass, TierPassOptions},
-    pass_record::PassLog,
+    run::{TierPassOptions, TierRun},
+    run_record::RunLog,
     tiers::Tiers,
 };
 use crate::reserved_attributes::ATTRIBUTE_BYTES;
@@ -83,8 +83,8 @@ impl StorageAdapter for TieredAdapter {
                 // Another call may have freed space in the meantime.
                 match self.0.put(key, bytes.clone().into(), options.clone()).await {
                     Err(error) if error.kind() == ErrorKind::StorageFull && !error.is_indeterminate() => {
-                        let log = PassLog::default();
-                        Box::pin(Pass::new(&self.0, &log, TierPassOptions::default()).free_space())
+                        let log = RunLog::default();
+                        Box::pin(TierRun::new(&self.0, &log, TierPassOptions::default()).free_space())
                             .await
                             .map_err(|_| error)?;
                         self.0.put(key, bytes.into(), options).await

@@ -12,7 +12,7 @@ use leasehold_core::{
 use leasehold_layers::Cache;
 use parking_lot::Mutex;
 
-use crate::pass::visit_all;
+use crate::scan::visit_all;
 
 /// The size of the cache in memory. It has no values, and remembers 65,536 reads.
 const MEMORY_BYTES: u64 = 32 << 20;

@@ -9,12 +9,12 @@ use tokio::sync::OnceCell;
 
 use super::{
     cold_name::ColdName,
-    pass_record::PassLog,
+    run_record::RunLog,
     slot::Slot,
     tally::{Tally, hash},
     tiers::Tiers,
 };
-use crate::pass::visit_all;
+use crate::scan::visit_all;
 
 /// The number of running grace periods that a sweep remembers. Each further one costs a request.
 const MAX_REMEMBERED: usize = 1 << 20;
@@ -24,7 +24,7 @@ const NESTED_RECORD: &str = "/_leasehold/composite";
 /// The part of a run that deletes.
 pub(super) struct Sweep<'a> {
     tiers: &'a Tiers,
-    log: &'a PassLog,
+    log: &'a RunLog,
     tally: &'a Tally,
     gate: Gate,
     /// The hashes of cold keys that had a grace period before this run, and whether it has ended.
@@ -36,7 +36,7 @@ pub(super) struct Sweep<'a> {
 }
 
 impl<'a> Sweep<'a> {
-    pub(super) fn new(tiers: &'a Tiers, log: &'a PassLog, tally: &'a Tally, gate: Gate) -> Self {
+    pub(super) fn new(tiers: &'a Tiers, log: &'a RunLog, tally: &'a Tally, gate: Gate) -> Self {
         Self {
             tiers,
             log,

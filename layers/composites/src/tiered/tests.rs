@@ -221,7 +221,7 @@ async fn lost_cold_store_affects_only_its_values() {
 }
 
 #[tokio::test]
-async fn failed_move_is_repeated_by_the_next_pass() {
+async fn failed_move_is_repeated_by_the_next_run() {
     let (hot, cold) = (Store::new(Memory::new()), Store::new(Memory::new()));
     let faults = FaultInjection::new();
     let tiered = open(&hot.clone().layer(faults.clone()), &cold).await;
@@ -281,7 +281,7 @@ async fn full_hot_store_accepts_puts_after_moving_values() {
 }
 
 #[tokio::test]
-async fn pass_frees_space_before_the_hot_store_is_full() {
+async fn run_frees_space_before_the_hot_store_is_full() {
     let (hot, cold) = (Store::new(Memory::new()), Store::new(Memory::new()));
     let tiered = Tiered::new(hot, cold).min_bytes(500).max_hot_bytes(10_000).open().await.unwrap();
     for index in 0..9 {
@@ -294,7 +294,7 @@ async fn pass_frees_space_before_the_hot_store_is_full() {
 }
 
 #[tokio::test]
-async fn pass_frees_a_hot_store_that_accepts_no_record() {
+async fn run_frees_a_hot_store_that_accepts_no_record() {
     let hot = Store::new(Memory::new().capacity_bytes(20_000));
     let tiered = eager(&hot, &memory()).min_bytes(1_000).open().await.unwrap();
     tiered.store().put("large", vec![0; 15_000]).await.unwrap();

@@ -116,7 +116,7 @@ async fn verify_and_dry_run_report_an_unmerged_key() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn pass_without_one_region_merges_the_others_and_fails() {
+async fn sync_without_one_region_merges_the_others_and_fails() {
     let world = World::new();
     let [eu, us, asia] = world.start_all().await;
     us.write_alone("carts/a", "tea").await;

@@ -91,7 +91,7 @@ impl State {
     }
 
     /// Returns the records after a pass.
-    fn after_pass(&self) -> [Record; 3] {
+    fn after_sync(&self) -> [Record; 3] {
         let mut records = self.regions.each_ref().map(|replica| replica.record.clone());
         for _ in 0..2 {
             let joined = records[0].join(&records[1]).join(&records[2]);
@@ -102,7 +102,7 @@ impl State {
 
     /// Returns the first promise that does not hold after a pass.
     fn violation(&self) -> Option<&'static str> {
-        let [record, us, asia] = self.after_pass();
+        let [record, us, asia] = self.after_sync();
         let current = record.current().map_or(0, |(dot, _)| write_of(dot));
         let surviving =
             self.writes.iter().enumerate().filter(|(number, _)| self.destroyed >> number & 1 == 0);

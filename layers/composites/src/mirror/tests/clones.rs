@@ -87,7 +87,7 @@ async fn writes_of_twins_keep_the_values_of_both() {
 }
 
 #[tokio::test]
-async fn pass_of_the_first_twin_reports_the_second() {
+async fn sync_of_the_first_twin_reports_the_second() {
     let (primary, replica) = production().await;
     let (first, second) = (open(&twin(&primary).await, &replica).await, open(&primary, &replica).await);
     // An image of a disk also has the token of its original.
@@ -118,7 +118,7 @@ async fn writes_of_two_processes_in_one_primary_keep_nothing() {
 }
 
 #[tokio::test]
-async fn regions_without_attributes_are_repaired_by_a_pass() {
+async fn regions_without_attributes_are_repaired_by_a_sync() {
     let (eu, us) = (memory(), memory());
     let geo = Geo::at("eu").region("eu", eu.clone()).region("us", us.clone());
     let regions = geo.keys("us/**", "us").unwrap().open().await.unwrap();

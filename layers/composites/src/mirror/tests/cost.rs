@@ -25,7 +25,7 @@ async fn open_later(primary: &Store, replica: &Store, stop: &Arc<Stop>) -> Mirro
 }
 
 #[tokio::test]
-async fn second_pass_sends_one_request_per_200_keys() {
+async fn second_sync_sends_one_request_per_200_keys() {
     const KEYS: usize = 20_000;
     let (primary, replica, stop) = (bucket(), bucket(), Stop::new(Moment::Before));
     for key in 0..KEYS {
@@ -71,7 +71,7 @@ async fn damaged_index_is_ignored() {
 }
 
 #[tokio::test]
-async fn key_written_near_the_last_pass_is_read_again() {
+async fn key_written_near_the_last_sync_is_read_again() {
     let (primary, replica) = (bucket(), bucket());
     let mirror = open(&primary, &replica).await;
     // Writes in the same second have the same entry in the list.

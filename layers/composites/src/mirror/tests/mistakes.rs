@@ -74,14 +74,14 @@ async fn other_primary_changes_no_replica() {
 }
 
 #[tokio::test]
-async fn primary_from_before_the_last_pass_changes_no_replica() {
+async fn primary_from_before_the_last_sync_changes_no_replica() {
     let (mirror, replica, old) = mirror_with_old_primary().await;
     mirror.run().await.unwrap();
     assert_refused(&old, &replica).await;
 }
 
 #[tokio::test]
-async fn primary_with_an_older_value_stops_the_pass() {
+async fn primary_with_an_older_value_stops_the_sync() {
     let (_, replica, old) = mirror_with_old_primary().await;
     let mirror = open(&old, &replica).await;
     for error in [mirror.run().await.unwrap_err(), mirror.heal().await.unwrap_err()] {
@@ -218,7 +218,7 @@ async fn recover_does_not_replace_the_record_of_a_lock() {
 }
 
 #[tokio::test]
-async fn failed_key_is_reported_until_a_pass_is_complete() {
+async fn failed_key_is_reported_until_a_sync_is_complete() {
     let (primary, replica, faults) = (memory(), memory(), FaultInjection::new());
     let mirror = open(&primary, &replica.clone().layer(faults.clone())).await;
     mirror.run().await.unwrap();

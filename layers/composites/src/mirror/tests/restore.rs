@@ -58,7 +58,7 @@ async fn restore_takes_the_newest_state_of_each_key() {
     primary.delete("b").await.unwrap();
     primary.put("d", "new").await.unwrap();
     let both = mirror(&primary, &[&behind, &current]).open().await.unwrap();
-    both.replicas[1].clone().run_pass(Default::default(), 0, 1, &Default::default()).await.unwrap();
+    both.replicas[1].clone().run_sync(Default::default(), 0, 1, &Default::default()).await.unwrap();
 
     let new = memory();
     let restored = mirror(&new, &[&behind, &current]).restore().await.unwrap();
@@ -106,7 +106,7 @@ async fn restore_incomplete(replica: &Store, reason: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn restore_replica_without_a_pass_needs_consent() {
+async fn restore_replica_without_a_sync_needs_consent() {
     let (primary, replica) = (memory(), memory());
     primary.put("earlier", "1").await.unwrap();
     let mirror = open(&primary, &replica).await;

@@ -5,8 +5,8 @@ use leasehold_core::{Attributes, Entry, GetOptions, Key, ListOptions, Preconditi
 use super::{Run, refuse};
 use crate::{
     detach::erase_records,
-    pass::visit_all,
     put_copy::put_copy,
+    scan::visit_all,
     tiered::{
         cold_name::ColdName,
         slot::{Slot, may_be_stub},

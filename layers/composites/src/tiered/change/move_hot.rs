@@ -16,9 +16,9 @@ use super::{
 };
 use crate::{
     agreement::{Member, find},
-    pass::{copy_all, visit_all},
     phase_record::PhaseRecord,
     reserved_keys::{FOLDER, is_origin},
+    scan::{copy_all, visit_all},
     tiered::{Tiered, stub::Stub, tally::hash, tiers::Tiers},
 };
 

@@ -13,7 +13,7 @@ use super::{
     pairing::{Pairing, RECOVER, finish},
 };
 use crate::{
-    pass::visit_all,
+    scan::visit_all,
     tiered::{
         Tiered,
         cold_name::{ColdName, PREFIX},

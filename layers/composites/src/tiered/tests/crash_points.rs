@@ -59,7 +59,7 @@ async fn stop_at(call: usize, moment: Moment) -> bool {
 }
 
 #[tokio::test]
-async fn pass_stopped_at_any_call_is_continued_without_loss() {
+async fn run_stopped_at_any_call_is_continued_without_loss() {
     for moment in [Moment::Before, Moment::After, Moment::Late] {
         let mut call = 0;
         while stop_at(call, moment).await {

@@ -64,7 +64,7 @@ async fn twin_that_runs_first_deletes_no_value_of_the_original() {
 }
 
 #[tokio::test]
-async fn old_copy_of_a_routed_part_stops_the_pass() {
+async fn old_copy_of_a_routed_part_stops_the_run() {
     let [rest, routed, cold] = [(); 3].map(|()| memory());
     let combine = async |routed: &Store| {
         let hot = Route::new(rest.clone()).keys("a/*", routed.clone()).unwrap().open().await.unwrap();
@@ -145,8 +145,8 @@ async fn values_of_another_application_are_never_swept() {
     inner.run().await.unwrap();
     outer.store().put("app/k", "3").await.unwrap();
 
-    let pass = outer.run_with(TierPassOptions::default().sweep_unowned(true)).await.unwrap();
-    assert_eq!((pass.stats.moved, pass.stats.swept, inner.run().await.unwrap().swept), (1, 0, 0));
+    let run = outer.run_with(TierPassOptions::default().sweep_unowned(true)).await.unwrap();
+    assert_eq!((run.stats.moved, run.stats.swept, inner.run().await.unwrap().swept), (1, 0, 0));
     for (tiered, key, value) in [(&inner, "old", "1"), (&inner, "k", "2"), (&outer, "app/k", "3")] {
         assert_eq!(text(tiered.store(), key).await.unwrap(), value);
     }
@@ -165,7 +165,7 @@ async fn new_hot_store_does_not_receive_a_cold_store_with_values() {
 }
 
 #[tokio::test]
-async fn old_copy_of_the_hot_store_stops_the_pass() {
+async fn old_copy_of_the_hot_store_stops_the_run() {
     let (hot, cold, tiered) = tiered().await;
     tiered.run().await.unwrap();
     let old = copy_of(&hot, true).await;
@@ -203,8 +203,8 @@ async fn values_without_an_owner_are_swept_only_on_request() {
     move_without_owner(&hot, &cold, "k", "2").await;
     let stats = tiered.run().await.unwrap();
     assert_eq!((stats.unowned, stats.swept, stats.failed), (1, 0, 0));
-    let pass = tiered.run_with(TierPassOptions::default().sweep_unowned(true)).await.unwrap();
-    assert_eq!((pass.stats.unowned, pass.stats.swept), (0, 1));
+    let run = tiered.run_with(TierPassOptions::default().sweep_unowned(true)).await.unwrap();
+    assert_eq!((run.stats.unowned, run.stats.swept), (0, 1));
     assert_eq!(text(tiered.store(), "k").await.unwrap(), "2");
 }
 
@@ -256,6 +256,6 @@ async fn missing_cold_value_is_reported_and_stored() {
     assert_eq!(damaged.store().get("late").await.unwrap_err().kind(), ErrorKind::Corrupt);
     let stats = damaged.run().await.unwrap();
     assert_eq!((stats.missing, stats.failed), (1, 1));
-    let pass = tiered.last_pass().await.unwrap().unwrap();
-    assert!(pass.stats == stats && pass.problems[0].contains("\"late\""), "{pass:?}");
+    let run = tiered.last_pass().await.unwrap().unwrap();
+    assert!(run.stats == stats && run.problems[0].contains("\"late\""), "{run:?}");
 }

@@ -96,7 +96,7 @@ async fn damaged_or_missing_cold_value_is_still_an_error() {
 }
 
 #[tokio::test]
-async fn pass_without_the_setting_deletes_the_copies() {
+async fn run_without_the_setting_deletes_the_copies() {
     let (hot, cold) = (memory(), memory());
     let (tiered, without) = (open(&hot, &cold).await, eager(&hot, &cold).open().await.unwrap());
     promote(&tiered, "report", "42 orders").await;

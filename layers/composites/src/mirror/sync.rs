@@ -23,7 +23,7 @@ use super::{
     primary_clock::PrimaryClock,
     references::may_be_final,
     replica::{Copied, CopyRules, Replica},
-    report::PassReport,
+    report::SyncReport,
     source_attribute::{Stored, absent_at, found_tombstone, with_absent_at},
 };
 use crate::{placeholders::placeholder_body, same_value::starts_with};
@@ -62,7 +62,7 @@ impl MirrorStats {
 }
 
 /// A running sync over one replica.
-struct Pass<'a> {
+struct RunningSync<'a> {
     replica: &'a Arc<Replica>,
     rules: CopyRules<'a>,
     memory: Memory,
@@ -72,7 +72,7 @@ struct Pass<'a> {
     scans: u64,
     /// The counters of the syncs over all replicas.
     stats: &'a Mutex<MirrorStats>,
-    report: Mutex<PassReport>,
+    report: Mutex<SyncReport>,
     /// Whether another replica has failed. Each further request could wait for its time limit.
     has_failed_peer: AtomicBool,
 }
@@ -86,7 +86,7 @@ impl Replica {
     /// # Errors
     /// The error of a list or of the deletion guard. The sync ends then. Errors of single keys are
     /// counted.
-    pub(super) async fn run_pass(
+    pub(super) async fn run_sync(
         self: Arc<Self>,
         options: MirrorOptions,
         unmerged: u64,
@@ -94,25 +94,25 @@ impl Replica {
         stats: &Mutex<MirrorStats>,
     ) -> Result<()> {
         let gate = self.link.open_gate_of_sync(options).await.inspect_err(|_| self.gate.close())?;
-        let record = self.link.pass_record().await?.unwrap_or_default();
+        let record = self.link.sync_record().await?.unwrap_or_default();
         let previous = self.link.report().await?.index;
         let (overflows, omitted) = (self.due.overflows(), OmittedNames::default());
         let capabilities = self.primary.capabilities().intersection(self.store.capabilities());
         let own_folders = Mutex::<HashSet<_>>::default();
-        let pass = Pass {
+        let sync = RunningSync {
             replica: &self,
-            rules: CopyRules { own_folders: Some(&own_folders), ..CopyRules::of_pass(&gate, options) },
+            rules: CopyRules { own_folders: Some(&own_folders), ..CopyRules::of_sync(&gate, options) },
             memory: Memory::default(),
             max_keys: (max_keys(&capabilities) / replicas).max(MAX_CONCURRENT_KEYS),
             clock: PrimaryClock::read(&self.link).await?,
             scans: record.scans(),
             stats,
-            report: Mutex::new(PassReport { failed: unmerged, ..PassReport::default() }),
+            report: Mutex::new(SyncReport { failed: unmerged, ..SyncReport::default() }),
             has_failed_peer: AtomicBool::new(false),
         };
         let mut index = Index::new(&self.link, previous);
         let result = async {
-            pass.compare_all(&mut index, &omitted).await?;
+            sync.compare_all(&mut index, &omitted).await?;
             if gate.is_dry_run() {
                 return Ok(());
             }
@@ -121,18 +121,18 @@ impl Replica {
         };
         let result = result.await;
         stats.lock().omitted += omitted.count();
-        let report = PassReport {
-            passes: record.passes,
+        let report = SyncReport {
+            syncs: record.syncs,
             omitted: omitted.count(),
             error: result.as_ref().err().map(ToString::to_string),
             index: if result.is_ok() { index.next } else { previous },
-            ..pass.report.into_inner()
+            ..sync.report.into_inner()
         };
         let stored = if gate.is_dry_run() { Ok(()) } else { self.link.put_report(&report).await };
         result.and(stored)?;
         if !gate.is_dry_run() {
             self.due.cover(overflows);
-            self.link.count_pass(&report, gate.is_clone()).await?;
+            self.link.count_sync(&report, gate.is_clone()).await?;
         }
         let expired = gate.expire().await?;
         stats.lock().expired += expired;
@@ -140,7 +140,7 @@ impl Replica {
     }
 }
 
-impl Pass<'_> {
+impl RunningSync<'_> {
     async fn compare_all(&self, index: &mut Index<'_>, omitted: &OmittedNames) -> Result<()> {
         let mut batches = self.replica.pairs(omitted);
         while let Some(batch) = batches.try_next().await? {

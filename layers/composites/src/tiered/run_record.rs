@@ -72,14 +72,14 @@ struct Record {
 
 /// The counters and the problems of a run, which can be read while it runs.
 #[derive(Debug, Default)]
-pub(super) struct PassLog {
+pub(super) struct RunLog {
     pub(super) stats: Mutex<TieringStats>,
     pub(super) problems: Mutex<Vec<String>>,
     /// The size of the unused cold values, if they stay because the cold store is contested.
     pub(super) contested_bytes: Mutex<Option<u64>>,
 }
 
-impl PassLog {
+impl RunLog {
     /// Counts the error of one value and returns `Ok`, so that the run continues.
     pub(super) fn count_failure(&self, result: Result<()>) -> Result<()> {
         let Err(error) = result else { return Ok(()) };
@@ -94,16 +94,16 @@ impl PassLog {
 
 impl Tiers {
     /// Stores the result of a run that has just ended.
-    pub(super) async fn store_pass(&self, log: &PassLog) -> Result<()> {
+    pub(super) async fn store_run(&self, log: &RunLog) -> Result<()> {
         let now = self.environment.clock.wall().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let ended = u32::try_from(now.as_secs()).unwrap_or(u32::MAX);
         let (stats, problems) = (*log.stats.lock(), log.problems.lock().clone());
-        self.hot_store.put(self.pass_key()?, Json(Record { format: FORMAT, ended, stats, problems })).await?;
+        self.hot_store.put(self.run_key()?, Json(Record { format: FORMAT, ended, stats, problems })).await?;
         self.hot.flush().await
     }
 
     pub(super) async fn last_pass(&self) -> Result<Option<TierPass>> {
-        let key = self.pass_key()?;
+        let key = self.run_key()?;
         let Some(object) = self.hot_store.get(&key).await? else { return Ok(None) };
         let record = versioned::decode("the record", &object.bytes().await?, FORMAT);
         let Record { ended, stats, problems, .. } =
@@ -115,7 +115,7 @@ impl Tiers {
         }))
     }
 
-    fn pass_key(&self) -> Result<Key> {
+    fn run_key(&self) -> Result<Key> {
         Key::new(format!("{}{LAST_TIER_RUN}", self.reserved.folder()))
     }
 }

@@ -14,7 +14,7 @@ impl Regions {
     ///
     /// # Errors
     /// The error of a region that cannot be listed. The others are merged with each other.
-    pub(crate) async fn run_pass(&self, is_dry_run: bool, stats: &Mutex<MirrorStats>) -> Result<()> {
+    pub(crate) async fn run_sync(&self, is_dry_run: bool, stats: &Mutex<MirrorStats>) -> Result<()> {
         let merge = |mut replicas: Replicas| async move {
             let outdated = replicas.outdated();
             if !is_dry_run {

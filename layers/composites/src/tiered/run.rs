@@ -12,13 +12,13 @@ use leasehold_core::{
 use parking_lot::Mutex;
 
 use super::{
-    pass_record::PassLog,
+    run_record::RunLog,
     slot::{Slot, damaged, may_be_stub},
     sweep::Sweep,
     tally::Tally,
     tiers::Tiers,
 };
-use crate::{pass::visit_all, placeholders::PLACEHOLDER_BYTES};
+use crate::{placeholders::PLACEHOLDER_BYTES, scan::visit_all};
 
 /// The settings of one call of [`TieredStore::run_with`](super::TieredStore::run_with).
 #[derive(Clone, Copy, Debug, Default)]
@@ -47,9 +47,9 @@ impl TierPassOptions {
 
 /// A run over both stores.
 #[derive(Debug)]
-pub(super) struct Pass<'a> {
+pub(super) struct TierRun<'a> {
     tiers: &'a Tiers,
-    log: &'a PassLog,
+    log: &'a RunLog,
     options: TierPassOptions,
     tally: Tally,
     /// The keys that were read lately, if the policy depends on that.
@@ -61,8 +61,8 @@ pub(super) struct Pass<'a> {
     memory: Memory,
 }
 
-impl<'a> Pass<'a> {
-    pub(super) fn new(tiers: &'a Tiers, log: &'a PassLog, options: TierPassOptions) -> Self {
+impl<'a> TierRun<'a> {
+    pub(super) fn new(tiers: &'a Tiers, log: &'a RunLog, options: TierPassOptions) -> Self {
         Self {
             tiers,
             log,
@@ -91,7 +91,7 @@ impl<'a> Pass<'a> {
         let outcome = if self.log.problems.lock().is_empty() { "ok" } else { "failed" };
         metric!(Counter, "leasehold_tier_runs_total", "outcome" => outcome).increment(1);
         metric!(Counter, "leasehold_tier_moved_bytes_total").increment(self.log.stats.lock().moved_bytes);
-        result.and(self.tiers.store_pass(self.log).await)
+        result.and(self.tiers.store_run(self.log).await)
     }
 
     /// Moves values out of a hot store that has rejected a write because it is full.
