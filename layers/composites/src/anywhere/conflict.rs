@@ -62,9 +62,9 @@ impl GeoConflict {
                 is_recovered: dot.detached,
             })
         };
-        let losers = record.losers().map(value).collect::<Result<Vec<_>>>()?;
-        let current = record.current().filter(|_| !losers.is_empty()).map(value).transpose()?;
-        Ok(current.map(|current| Self { key, current, losers }))
+        let siblings = record.siblings().map(value).collect::<Result<Vec<_>>>()?;
+        let current = record.current().filter(|_| !siblings.is_empty()).map(value).transpose()?;
+        Ok(current.map(|current| Self { key, current, losers: siblings }))
     }
 }
 

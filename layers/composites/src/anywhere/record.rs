@@ -62,7 +62,7 @@ impl Record {
     }
 
     /// Returns the writes that differ from the current one, the latest first.
-    pub(super) fn losers(&self) -> impl Iterator<Item = (&Dot, &Option<Content>)> {
+    pub(super) fn siblings(&self) -> impl Iterator<Item = (&Dot, &Option<Content>)> {
         let current = self.current().map(|(_, content)| content);
         self.values.iter().rev().filter(move |(_, content)| Some(*content) != current)
     }
@@ -72,7 +72,7 @@ impl Record {
     /// The write replaces the current value, and earlier writes of its region. The siblings of
     /// other regions stay, because no read has returned them.
     pub(super) fn write(&self, dot: Dot, content: Option<Content>) -> Self {
-        let kept = self.losers().filter(|(loser, _)| loser.region != dot.region);
+        let kept = self.siblings().filter(|(sibling, _)| sibling.region != dot.region);
         let values = kept.map(|(dot, content)| (dot.clone(), content.clone())).collect();
         let mut next = Self { seen: self.seen.clone(), values };
         next.insert_as_current(dot, content);
@@ -89,7 +89,7 @@ impl Record {
     /// Returns the record with only the value of `chosen`. `dot` is used if that is a sibling.
     pub(super) fn resolve(&self, chosen: &Dot, dot: Dot) -> Self {
         // Without a new write, two regions that choose different values would remove both.
-        let mut next = match self.losers().find(|(loser, _)| *loser == chosen) {
+        let mut next = match self.siblings().find(|(sibling, _)| *sibling == chosen) {
             Some((_, content)) => self.write(dot, content.clone()),
             None => self.clone(),
         };

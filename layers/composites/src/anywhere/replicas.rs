@@ -38,7 +38,7 @@ impl Replicas {
 
     /// Returns `true` if the key has a conflict once its records are merged.
     pub(crate) fn has_conflict(&self) -> bool {
-        self.joined().losers().next().is_some()
+        self.joined().siblings().next().is_some()
     }
 
     /// Gives each region the writes of all others.

@@ -84,11 +84,11 @@ async fn write_with_a_clock_behind_replaces_what_it_read() {
     us.store().put("carts/a", "later").await.unwrap();
     world.merge().await;
     assert_eq!(text(eu.store(), "carts/a").await.unwrap(), "later");
-    assert!(eu.losers("carts/a").await.is_empty());
+    assert!(eu.siblings("carts/a").await.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
-async fn loser_stays_until_it_is_resolved() {
+async fn sibling_stays_until_it_is_resolved() {
     let (world, key) = (World::new(), Key::new("carts/a").unwrap());
     let [eu, us, asia] = world.start_all().await;
     eu.write_alone(&key, "tea").await;
@@ -100,7 +100,7 @@ async fn loser_stays_until_it_is_resolved() {
     // This writer has only seen the coffee.
     asia.store().put(&key, "coffee and cake").await.unwrap();
     assert!(asia.geo.resolve(&key, &listed.losers[0].id).await.unwrap_err().is_conflict());
-    assert_eq!(asia.losers(&key).await, ["tea"]);
+    assert_eq!(asia.siblings(&key).await, ["tea"]);
     asia.geo.resolve(&key, &asia.conflict(&key).await.unwrap().losers[0].id).await.unwrap();
     world.merge().await;
     for process in [&eu, &us, &asia] {
@@ -122,7 +122,7 @@ async fn opposite_choices_in_two_regions_keep_both_values() {
     us.write_alone(&key, "more coffee").await;
     world.merge().await;
     assert_eq!(text(eu.store(), &key).await.unwrap(), "more coffee");
-    assert_eq!(eu.losers(&key).await, ["tea"]);
+    assert_eq!(eu.siblings(&key).await, ["tea"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -138,7 +138,7 @@ async fn equal_concurrent_writes_are_no_conflict() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn write_that_races_with_replication_keeps_the_loser() {
+async fn write_that_races_with_replication_keeps_the_sibling() {
     let world = World::new();
     let [eu, us, asia] = world.start_all().await;
     let gate = us.links[US].hold(OperationKind::Put);
@@ -151,7 +151,7 @@ async fn write_that_races_with_replication_keeps_the_loser() {
     };
     tokio::join!(us.store().put("carts/a", "water").into_future(), replicate).0.unwrap();
     assert_eq!(text(us.store(), "carts/a").await.unwrap(), "water");
-    assert_eq!(us.losers("carts/a").await, ["tea"]);
+    assert_eq!(us.siblings("carts/a").await, ["tea"]);
 }
 
 #[tokio::test(start_paused = true)]

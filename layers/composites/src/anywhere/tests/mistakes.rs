@@ -62,7 +62,7 @@ async fn write_to_an_old_copy_with_a_used_stamp_is_kept() {
     assert_eq!(us.geo.run().await.unwrap_err().kind(), ErrorKind::InvalidInput);
     for process in world.start_all().await {
         assert_eq!(text(process.store(), "carts/a").await.unwrap(), "second");
-        assert_eq!(process.losers("carts/a").await, ["after the restore"]);
+        assert_eq!(process.siblings("carts/a").await, ["after the restore"]);
         assert!(process.conflict("carts/a").await.unwrap().losers[0].is_recovered);
     }
 }
@@ -79,11 +79,11 @@ async fn old_copy_does_not_undo_a_delete() {
     world.stores[US] = old_copy;
     let us = world.start(US).await;
     us.geo.run_with(MirrorOptions::default().accept_older_home()).await.unwrap();
-    assert_eq!((text(us.store(), "carts/a").await, us.losers("carts/a").await.len()), (None, 0));
+    assert_eq!((text(us.store(), "carts/a").await, us.siblings("carts/a").await.len()), (None, 0));
 }
 
 #[tokio::test(start_paused = true)]
-async fn restored_region_receives_values_losers_and_deletes() {
+async fn restored_region_receives_values_siblings_and_deletes() {
     let mut world = World::new();
     let [eu, us, _] = world.start_all().await;
     us.write_alone("carts/a", "tea").await;
@@ -97,7 +97,7 @@ async fn restored_region_receives_values_losers_and_deletes() {
     world.merge().await;
     let us = world.start(US).await;
     assert_eq!(
-        (keys(us.store()).await, us.losers("carts/a").await),
+        (keys(us.store()).await, us.siblings("carts/a").await),
         (vec!["carts/a".into()], vec!["tea".into()])
     );
     assert_eq!(us.geo.verify_contents().await.unwrap().different, 0);

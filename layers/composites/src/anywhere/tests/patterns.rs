@@ -84,7 +84,7 @@ async fn values_from_before_the_first_open_are_adopted() {
     assert_eq!(text(world.start(US).await.store(), "carts/a").await.unwrap(), "coffee");
     world.merge().await;
     let asia = world.start(ASIA).await;
-    let mut values = asia.losers("carts/a").await;
+    let mut values = asia.siblings("carts/a").await;
     values.extend(text(asia.store(), "carts/a").await);
     values.sort();
     assert_eq!(values, ["coffee", "tea"]);
@@ -201,7 +201,7 @@ async fn trashed_value_from_before_the_pattern_is_recovered() {
     world.merge().await;
     let us = world.start(US).await;
     assert_eq!(text(us.store(), "carts/a").await.unwrap(), "tea");
-    assert_eq!(us.losers("carts/a").await, ["coffee"]);
+    assert_eq!(us.siblings("carts/a").await, ["coffee"]);
 }
 
 #[tokio::test(start_paused = true)]

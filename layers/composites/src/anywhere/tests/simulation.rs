@@ -106,19 +106,23 @@ impl Simulation {
             assert!(self.writes.iter().any(|write| !write.is_acknowledged), "seed {seed}");
             self.world.merge().await;
         }
-        let (current, losers) = (state(&self.readers[0]).await, self.readers[0].losers(KEY).await);
+        let (current, siblings) = (state(&self.readers[0]).await, self.readers[0].siblings(KEY).await);
         for reader in &self.readers {
-            assert_eq!((&state(reader).await, &reader.losers(KEY).await), (&current, &losers), "seed {seed}");
+            assert_eq!(
+                (&state(reader).await, &reader.siblings(KEY).await),
+                (&current, &siblings),
+                "seed {seed}"
+            );
         }
-        assert!(losers.len() < NAMES.len(), "seed {seed}");
+        assert!(siblings.len() < NAMES.len(), "seed {seed}");
 
         let current = current.map(|(_, content)| content);
-        let remaining: BTreeSet<_> = losers.iter().chain(&current).collect();
+        let remaining: BTreeSet<_> = siblings.iter().chain(&current).collect();
         for (number, write) in self.writes.iter().enumerate().filter(|(_, write)| write.is_acknowledged) {
             let replaces = |later: &&Write| later.region == write.region || later.read == write.content;
             let replacements: Vec<_> = self.writes[number + 1..].iter().filter(replaces).collect();
             let Some(content) = &write.content else {
-                let remains = current.is_none() || losers.iter().any(|loser| loser == "deleted");
+                let remains = current.is_none() || siblings.iter().any(|sibling| sibling == "deleted");
                 assert!(remains || !replacements.is_empty(), "seed {seed}: {write:?} is lost");
                 continue;
             };
@@ -130,7 +134,7 @@ impl Simulation {
                 false => assert!(!replacements.is_empty(), "seed {seed}: {write:?} is lost"),
             }
         }
-        losers.len()
+        siblings.len()
     }
 }
 
@@ -147,9 +151,9 @@ async fn regions_with_faults_converge_and_lose_nothing() {
         Ok(seed) => seed.parse().map(|seed| seed..=seed).unwrap(),
         Err(_) => 1..=if is_light { 30 } else { 300 },
     };
-    let mut losers = 0;
+    let mut siblings = 0;
     for seed in seeds.clone() {
-        losers += Box::pin(Simulation::run(seed)).await;
+        siblings += Box::pin(Simulation::run(seed)).await;
     }
-    assert!(losers >= seeds.count() / 4, "only {losers} losers, so few writes were concurrent");
+    assert!(siblings >= seeds.count() / 4, "only {siblings} losers, so few writes were concurrent");
 }

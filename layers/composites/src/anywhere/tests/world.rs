@@ -105,9 +105,9 @@ impl Process {
     }
 
     /// Returns the contents of the losers of `key`. A delete is `deleted`.
-    pub(super) async fn losers(&self, key: &str) -> Vec<String> {
-        let losers = self.conflict(key).await.map(|conflict| conflict.losers).unwrap_or_default();
-        let contents = losers.into_iter().map(|loser| loser.content.unwrap_or("deleted".into()));
+    pub(super) async fn siblings(&self, key: &str) -> Vec<String> {
+        let siblings = self.conflict(key).await.map(|conflict| conflict.losers).unwrap_or_default();
+        let contents = siblings.into_iter().map(|sibling| sibling.content.unwrap_or("deleted".into()));
         contents.map(|content| String::from_utf8(content.into()).unwrap()).collect()
     }
 }
