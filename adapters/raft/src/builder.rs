@@ -18,7 +18,7 @@ pub struct NodeBuilder {
     pub(crate) listen: String,
     pub(crate) address: Option<String>,
     pub(crate) peers: Vec<String>,
-    pub(crate) is_observer: bool,
+    pub(crate) is_learner: bool,
     pub(crate) zone: String,
     pub(crate) max_connections: usize,
     pub(crate) tls: Option<Tls>,
@@ -53,7 +53,7 @@ impl Node {
             listen: format!("127.0.0.1:{}", leasehold_remote::DEFAULT_PORT),
             address: None,
             peers: Vec::new(),
-            is_observer: false,
+            is_learner: false,
             zone: String::new(),
             max_connections: 1_024,
             tls: None,
@@ -100,7 +100,7 @@ impl NodeBuilder {
     #[doc(alias = "learner")]
     #[must_use]
     pub fn observer(mut self) -> Self {
-        self.is_observer = true;
+        self.is_learner = true;
         self
     }
 
@@ -227,7 +227,7 @@ impl NodeBuilder {
     }
 
     pub(crate) fn member(&self, address: String) -> Member {
-        Member { name: self.name.clone(), address, is_observer: self.is_observer }
+        Member { name: self.name.clone(), address, is_observer: self.is_learner }
     }
 }
 

@@ -36,13 +36,13 @@ impl Cluster {
     /// Starts a cluster with other settings. The voters are the first members.
     pub async fn start_with(
         voters: usize,
-        observers: usize,
+        learners: usize,
         configure: impl Fn(NodeBuilder) -> NodeBuilder,
     ) -> Self {
         let directory = TempDir::new().unwrap();
         let mut cluster =
             Self { nodes: vec![], builders: vec![], runtimes: vec![], ports: vec![], directory };
-        for index in 0..voters + observers {
+        for index in 0..voters + learners {
             // A member keeps its address when it starts again.
             cluster.ports.push(ReservedPort::new().unwrap());
             let builder = Node::builder(format!("node-{index}"), cluster.path(index))
