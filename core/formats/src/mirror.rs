@@ -16,8 +16,8 @@ pub struct Started {
     pub composite: String,
     /// The fingerprints that the replicas had before the first value was restored. Format 1 has
     /// none.
-    #[serde(default)]
-    pub copies: Vec<u64>,
+    #[serde(rename = "copies", default)]
+    pub replicas: Vec<u64>,
     /// Whether a read-only restore has ended. Programs may have used the store since.
     #[serde(default)]
     pub is_filled: bool,

@@ -28,18 +28,13 @@ impl NewPrimary {
     /// Checks that a restore of `composite` cannot mix its values with others in `primary`.
     pub(super) async fn check(primary: &Member<'_>, sources: Sources, composite: &str) -> Result<Self> {
         let started = match read_started(&sources.0[0].link).await?.filter(|it| it.composite == composite) {
-            Some(started) if !started.copies.is_empty() => started,
+            Some(started) if !started.replicas.is_empty() => started,
             earlier => {
                 if earlier.is_none() {
                     check_is_empty(primary, composite).await?;
                 }
                 let replicas = sources.fingerprints().await?;
-                Started {
-                    format: FORMAT,
-                    composite: composite.to_owned(),
-                    copies: replicas,
-                    is_filled: false,
-                }
+                Started { format: FORMAT, composite: composite.to_owned(), replicas, is_filled: false }
             }
         };
         Ok(Self { sources, started })
@@ -51,7 +46,7 @@ impl NewPrimary {
 
     /// Returns `true` if a replica has other values than when the first one was restored.
     pub(super) async fn is_outdated(&self) -> Result<bool> {
-        Ok(self.sources.fingerprints().await?.iter().any(|replica| !self.started.copies.contains(replica)))
+        Ok(self.sources.fingerprints().await?.iter().any(|replica| !self.started.replicas.contains(replica)))
     }
 
     /// Writes the values that the store lacks.
