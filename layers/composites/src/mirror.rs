@@ -1,41 +1,15 @@
 //! [`Mirror`]: keeps replicas of a store in other stores.
 
-mod activity;
-mod adapter;
-mod circuit_breaker;
-mod contents;
-mod damage;
-mod due_keys;
-mod evidence;
-mod index;
-mod layers_above;
-mod link;
-mod manifest;
+mod calls;
 mod members;
-mod new_primary;
-mod options;
-mod own_write;
-mod pairs;
-mod primary_clock;
-mod quorum;
-mod read_order;
-mod read_replica;
-mod references;
 mod replica;
-mod replication_task;
-mod report;
+mod replication;
 mod restore;
-mod restore_values;
-mod shared_gate;
-mod source_attribute;
-mod status;
 mod store;
 mod sync;
 #[cfg(test)]
 mod tests;
 mod trash;
-mod verify;
-mod write_once;
 
 use std::{sync::Arc, time::Duration};
 
@@ -49,25 +23,25 @@ use crate::{
     reserved_attributes::ReservedAttributes,
     reserved_keys::ReservedKeys,
 };
-use adapter::MirrorAdapter;
-use read_order::ReadOrder;
+use calls::adapter::MirrorAdapter;
+use calls::read_order::ReadOrder;
 use replica::Replica;
-use replication_task::ReplicationTask;
+use replication::task::ReplicationTask;
 
-pub(crate) use circuit_breaker::CircuitBreaker;
-pub(crate) use due_keys::DueKeys;
-pub(crate) use layers_above::LayersAbove;
+pub(crate) use calls::circuit_breaker::CircuitBreaker;
 pub use members::CopiesPlan;
-pub use options::MirrorOptions;
 pub(crate) use replica::Scope;
+pub(crate) use replica::layers_above::LayersAbove;
+pub(crate) use replica::source_attribute::is_copy_or_tombstone;
+pub(crate) use replication::due_keys::DueKeys;
 pub use restore::RestorePlan;
-pub use restore_values::RestoreStats;
-pub(crate) use source_attribute::is_copy_or_tombstone;
-pub use status::CopyStatus;
+pub use restore::values::RestoreStats;
 pub use store::MirrorStore;
 pub use sync::MirrorStats;
+pub use sync::options::MirrorOptions;
+pub use sync::status::CopyStatus;
+pub use sync::verify::MirrorCheck;
 pub use trash::KeptCopy;
-pub use verify::MirrorCheck;
 
 /// The time within which a store must respond to a read, if another one can respond instead.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(2);

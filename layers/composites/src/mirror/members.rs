@@ -8,10 +8,8 @@ use leasehold_core::{
 
 use super::{
     Mirror, MirrorStore, SETTINGS,
-    link::Link,
-    replica::Replica,
+    replica::{Replica, link::Link, source_attribute::is_copy_or_tombstone},
     restore::{RestorePlan, active_record},
-    source_attribute::is_copy_or_tombstone,
 };
 use crate::{
     agreement::{Member, MemberChange, Record, caller_keys, find, has_keys, release},

@@ -1,5 +1,15 @@
 //! One replica of a primary: brings single keys up to date, and reads them.
 
+pub(super) mod damage;
+pub(super) mod evidence;
+pub(super) mod layers_above;
+pub(super) mod link;
+pub(super) mod manifest;
+pub(super) mod references;
+pub(super) mod shared_gate;
+pub(super) mod source_attribute;
+pub(super) mod write_once;
+
 use std::{
     collections::HashSet,
     fmt,
@@ -18,17 +28,18 @@ use leasehold_formats::KnownKey;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use super::{
-    circuit_breaker::CircuitBreaker,
-    due_keys::{Claim, DueKeys},
+use self::{
     layers_above::LayersAbove,
     link::Link,
     manifest::Order,
-    options::MirrorOptions,
-    own_write::OwnWrite,
     references::UsedData,
     shared_gate::SharedGate,
     source_attribute::{Stored, copy_attributes, with_absent_at, with_read_time},
+};
+use super::{
+    calls::{circuit_breaker::CircuitBreaker, own_write::OwnWrite},
+    replication::due_keys::{Claim, DueKeys},
+    sync::options::MirrorOptions,
 };
 use crate::{
     placeholders::placeholder_body, reserved_attributes::ReservedAttributes, reserved_keys::ReservedKeys,
@@ -37,30 +48,30 @@ use crate::{
 /// The number of times that copying a key starts over because another process copied it.
 const MAX_ATTEMPTS: usize = 16;
 /// The time for which a sync waits until the writer of a value with an earlier time has copied it.
-pub(super) const WRITER_DELAY: Duration = Duration::from_secs(1);
+pub(crate) const WRITER_DELAY: Duration = Duration::from_secs(1);
 
 /// A store that follows a primary.
 ///
 /// Callers never write to it. All writes pass through a [`Gate`].
 #[derive(Debug)]
 pub(crate) struct Replica {
-    pub(super) primary: Arc<dyn StorageAdapter>,
-    pub(super) store: Arc<dyn StorageAdapter>,
-    pub(super) link: Link,
-    pub(super) gate: SharedGate,
-    pub(super) scope: Scope,
-    pub(super) attributes: ReservedAttributes,
-    pub(super) due: DueKeys,
+    pub(crate) primary: Arc<dyn StorageAdapter>,
+    pub(crate) store: Arc<dyn StorageAdapter>,
+    pub(crate) link: Link,
+    pub(crate) gate: SharedGate,
+    pub(crate) scope: Scope,
+    pub(crate) attributes: ReservedAttributes,
+    pub(crate) due: DueKeys,
     /// Whether the replica is known to have had all keys of the primary at some time.
-    pub(super) is_complete: AtomicBool,
+    pub(crate) is_complete: AtomicBool,
     /// Decides whether reads ask the replica.
-    pub(super) breaker: CircuitBreaker,
+    pub(crate) breaker: CircuitBreaker,
     /// Lets one removal at a time copy a [manifest](Order::Manifest).
-    pub(super) manifest_turn: Semaphore,
-    pub(super) used_data: UsedData,
+    pub(crate) manifest_turn: Semaphore,
+    pub(crate) used_data: UsedData,
     /// Logs the first value that the replica does not accept. Each sync reports all of them.
     rejection_warning: Once,
-    pub(super) environment: Environment,
+    pub(crate) environment: Environment,
 }
 
 /// The keys that belong to a primary, and the layers through which programs read them.
@@ -81,14 +92,14 @@ pub(crate) struct Scope {
 }
 
 impl Scope {
-    pub(super) fn contains(&self, key: &Key) -> bool {
+    pub(crate) fn contains(&self, key: &Key) -> bool {
         let is_in_region =
             || self.region.as_ref().is_none_or(|(map, region)| map.get(key).copied().unwrap_or(0) == *region);
         self.reserved.check(key).is_ok() && is_in_region()
     }
 
     /// Returns `true` if the layers above the mirror reject the value of `key` in `store`.
-    pub(super) async fn is_rejected(&self, store: &Store, key: &Key) -> Result<bool> {
+    pub(crate) async fn is_rejected(&self, store: &Store, key: &Key) -> Result<bool> {
         let Some(above) = &self.above else { return Ok(false) };
         Box::pin(above.reject(store, key)).await
     }
@@ -96,28 +107,28 @@ impl Scope {
 
 /// The reason for which a key is copied, and what may be replaced.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct CopyRules<'a> {
-    pub(super) gate: &'a Gate,
+pub(crate) struct CopyRules<'a> {
+    pub(crate) gate: &'a Gate,
     /// The write of the key by this process that the primary has just acknowledged, if there is
     /// one.
-    pub(super) own_write: Option<OwnWrite>,
+    pub(crate) own_write: Option<OwnWrite>,
     /// Whether a value can replace one that was written later. That one goes to the trash.
-    pub(super) accepts_older: bool,
+    pub(crate) accepts_older: bool,
     /// Whether the value is copied although the replica seems to be up to date.
-    pub(super) is_repair: bool,
+    pub(crate) is_repair: bool,
     /// Whether a value can be replaced that was not copied from the primary. It goes to the trash.
-    pub(super) replaces_foreign: bool,
+    pub(crate) replaces_foreign: bool,
     /// The time at which the read of the primary began, if the replica must record it.
-    pub(super) read_at: Option<SystemTime>,
+    pub(crate) read_at: Option<SystemTime>,
     /// The memory of the sync, and the size with which it has listed the value.
-    pub(super) memory: Option<(&'a Memory, u64)>,
+    pub(crate) memory: Option<(&'a Memory, u64)>,
     /// The folders of the replica that were found to contain no other store, since the key was
     /// listed.
-    pub(super) own_folders: Option<&'a Mutex<HashSet<String>>>,
+    pub(crate) own_folders: Option<&'a Mutex<HashSet<String>>>,
 }
 
 impl<'a> CopyRules<'a> {
-    pub(super) fn of_sync(gate: &'a Gate, options: MirrorOptions) -> Self {
+    pub(crate) fn of_sync(gate: &'a Gate, options: MirrorOptions) -> Self {
         let MirrorOptions { accepts_older_primary: accepts_older, replaces_foreign, .. } = options;
         Self {
             gate,
@@ -131,19 +142,19 @@ impl<'a> CopyRules<'a> {
         }
     }
 
-    pub(super) fn of_repair(gate: &'a Gate, options: MirrorOptions) -> Self {
+    pub(crate) fn of_repair(gate: &'a Gate, options: MirrorOptions) -> Self {
         Self { is_repair: true, ..Self::of_sync(gate, options) }
     }
 
     /// Returns `true` if a write of this process has replaced the value that was `copied`.
-    pub(super) fn supersedes(self, copied: &Metadata) -> bool {
+    pub(crate) fn supersedes(self, copied: &Metadata) -> bool {
         self.own_write.is_some_and(|write| write.supersedes(copied))
     }
 }
 
 /// The content of a key in the replica before a write.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Replaced {
+pub(crate) enum Replaced {
     /// No value, or a tombstone.
     Nothing,
     /// The copy of a value that had this metadata in the primary.
@@ -154,7 +165,7 @@ pub(super) enum Replaced {
 
 /// The effect of copying a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Copied {
+pub(crate) enum Copied {
     /// No value has changed, or another process has copied the key.
     Unchanged,
     Written {
@@ -169,13 +180,13 @@ pub(super) enum Copied {
 }
 
 impl Copied {
-    pub(super) fn is_trashed(self) -> bool {
+    pub(crate) fn is_trashed(self) -> bool {
         matches!(self, Self::Written { is_trashed: true } | Self::Deleted { is_trashed: true })
     }
 }
 
 impl Replica {
-    pub(super) fn new(primary: &Store, store: &Store, scope: Scope) -> Self {
+    pub(crate) fn new(primary: &Store, store: &Store, scope: Scope) -> Self {
         let (folder, name) = (scope.reserved.folder().to_owned(), scope.primary.clone());
         Self {
             primary: primary.adapter().clone(),
@@ -204,7 +215,7 @@ impl Replica {
     ///
     /// # Errors
     /// Those of [`copy_with`](Self::copy_with), and the refusal of the deletion guard.
-    pub(super) async fn copy_key(&self, key: &Key, own_write: Option<OwnWrite>) -> Result<()> {
+    pub(crate) async fn copy_key(&self, key: &Key, own_write: Option<OwnWrite>) -> Result<()> {
         let last_write = self.due.last_write();
         let gate = self.gate.get(&self.link).map(|gate| (gate, self.due.start_copy(key) != last_write));
         // This saves the first write of a process a round trip.
@@ -228,7 +239,7 @@ impl Replica {
     }
 
     /// Copies a key for a sync or a repair.
-    pub(super) async fn copy_unless_older(&self, key: &Key, rules: CopyRules<'_>) -> Result<Copied> {
+    pub(crate) async fn copy_unless_older(&self, key: &Key, rules: CopyRules<'_>) -> Result<Copied> {
         let rules = || CopyRules { own_write: self.due.own_write(key).filter(|_| !rules.is_repair), ..rules };
         let mut copied = self.copy_with(key, self.store.head(key).await?, rules()).await?;
         if copied == Copied::PrimaryIsOlder {
@@ -331,7 +342,7 @@ impl Replica {
     }
 
     /// Writes the value of `primary` or a tombstone.
-    pub(super) async fn replace(
+    pub(crate) async fn replace(
         &self,
         key: &Key,
         condition: Precondition,
@@ -412,7 +423,7 @@ impl Replica {
     }
 
     /// Interprets the metadata of a value in the replica.
-    pub(super) fn read_stored(&self, stored: Metadata) -> Result<Stored> {
+    pub(crate) fn read_stored(&self, stored: Metadata) -> Result<Stored> {
         Stored::read(stored, &self.attributes)
     }
 
@@ -438,7 +449,7 @@ impl Replica {
     }
 
     /// Returns the metadata of a value in the primary, as its replica has it.
-    pub(super) async fn head_in_primary(&self, key: &Key) -> Result<Option<Metadata>> {
+    pub(crate) async fn head_in_primary(&self, key: &Key) -> Result<Option<Metadata>> {
         let mut metadata = self.primary.head(key).await?;
         if let Some(metadata) = &mut metadata {
             self.attributes.remove_from(&mut metadata.attributes);
@@ -446,12 +457,12 @@ impl Replica {
         Ok(metadata)
     }
 
-    pub(super) fn has_unique_versions(&self) -> bool {
+    pub(crate) fn has_unique_versions(&self) -> bool {
         self.primary.capabilities().supports(Capability::UniqueVersions)
     }
 
     /// Copies a due key. If that fails, the key is due again later.
-    pub(super) async fn copy_due_key(&self, claim: Claim) {
+    pub(crate) async fn copy_due_key(&self, claim: Claim) {
         let result = self.copy_key(&claim.key, self.due.own_write(&claim.key)).await;
         if let Err(error) = &result {
             tracing::debug!(%error, "a key was not copied");
@@ -460,7 +471,7 @@ impl Replica {
     }
 
     /// Remembers that the copy of `key` may be old.
-    pub(super) fn add_due(&self, key: &Key, own_write: Option<OwnWrite>) {
+    pub(crate) fn add_due(&self, key: &Key, own_write: Option<OwnWrite>) {
         if self.scope.contains(key) {
             self.due.insert(key, own_write, self.environment.clock.monotonic());
         }

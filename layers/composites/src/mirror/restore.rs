@@ -3,6 +3,10 @@
 //! A restore first fills the new store, and only reads the replicas for that. Unless it is
 //! read-only, it then takes them over.
 
+pub(super) mod contents;
+pub(super) mod new_primary;
+pub(super) mod values;
+
 use std::{collections::BTreeSet, sync::Arc, time::SystemTime};
 
 use leasehold_core::{
@@ -11,20 +15,18 @@ use leasehold_core::{
 };
 use parking_lot::Mutex;
 
-use super::{
-    Scope,
+use self::{
     new_primary::NewPrimary,
-    replica::Replica,
-    require_writable,
-    restore_values::{RestoreStats, Sources},
+    values::{RestoreStats, Sources},
 };
+use super::{Scope, replica::Replica, require_writable};
 use crate::{
     agreement::{Member, MemberChange, Record, begin_alone, find, release},
     reserved_keys::ReservedKeys,
 };
 
 /// The command that continues an interrupted restore.
-pub(super) const COMMAND: &str = "leasehold mirror restore";
+pub(crate) const COMMAND: &str = "leasehold mirror restore";
 /// The error for replicas that must not be merged.
 const DIFFERENT_PRIMARIES: &str = "the replicas follow different primaries, so nothing was restored; name only the \
                                    current ones, and keep the others, which can have the only copy of a write";
@@ -390,7 +392,7 @@ fn wrong_source(member: &Member<'_>, record: &Record) -> Error {
 }
 
 /// Returns the record of `store` if it is part of a combined store that was completely created.
-pub(super) async fn active_record(store: &Store) -> Result<Option<Record>> {
+pub(crate) async fn active_record(store: &Store) -> Result<Option<Record>> {
     Ok(find(store).await?.1.filter(|record| !matches!(record.phase, Phase::New | Phase::Ended)))
 }
 

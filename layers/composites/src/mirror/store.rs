@@ -13,12 +13,14 @@ use leasehold_core::{
 use parking_lot::Mutex;
 
 use super::{
-    options::MirrorOptions,
     replica::Replica,
-    status::CopyStatus,
-    sync::MirrorStats,
+    sync::{
+        MirrorStats,
+        options::MirrorOptions,
+        status::CopyStatus,
+        verify::{CheckMode, MirrorCheck},
+    },
     trash::KeptCopy,
-    verify::{CheckMode, MirrorCheck},
 };
 use crate::{
     anywhere::{GeoConflict, Replication},
@@ -29,7 +31,7 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct MirrorStore {
     store: Store,
-    pub(super) replicas: Arc<[Arc<Replica>]>,
+    pub(crate) replicas: Arc<[Arc<Replica>]>,
     /// The keys that every region writes, if there is a pattern for them.
     anywhere: Option<Arc<Replication>>,
     /// The counters of the last sync that was started.

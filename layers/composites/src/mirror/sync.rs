@@ -1,5 +1,13 @@
 //! A sync: compares the keys of a primary and of a replica, and copies those that differ.
 
+pub(super) mod index;
+pub(super) mod options;
+pub(super) mod pairs;
+pub(super) mod primary_clock;
+pub(super) mod report;
+pub(super) mod status;
+pub(super) mod verify;
+
 use std::{
     collections::HashSet,
     sync::{
@@ -16,14 +24,16 @@ use leasehold_core::{
 };
 use parking_lot::Mutex;
 
-use super::{
+use self::{
     index::{Index, fingerprint, seconds},
     options::MirrorOptions,
     pairs::{Pair, visit_pairs},
     primary_clock::PrimaryClock,
-    references::may_be_final,
-    replica::{Copied, CopyRules, Replica},
     report::SyncReport,
+};
+use super::replica::{
+    Copied, CopyRules, Replica,
+    references::may_be_final,
     source_attribute::{Stored, absent_at, found_tombstone, with_absent_at},
 };
 use crate::{placeholders::placeholder_body, same_value::starts_with};
@@ -86,7 +96,7 @@ impl Replica {
     /// # Errors
     /// The error of a list or of the deletion guard. The sync ends then. Errors of single keys are
     /// counted.
-    pub(super) async fn run_sync(
+    pub(crate) async fn run_sync(
         self: Arc<Self>,
         options: MirrorOptions,
         unmerged: u64,

@@ -22,7 +22,7 @@ use leasehold_core::{
 use leasehold_layers::{Batch, Fault, FaultInjection, OperationKind};
 use leasehold_memory::Memory;
 
-use super::{Mirror, MirrorStore, own_write::OwnWrite};
+use super::{Mirror, MirrorStore, calls::own_write::OwnWrite};
 use crate::{
     Migration, Tiered,
     store_content::{keys, text},

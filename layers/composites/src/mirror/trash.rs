@@ -8,7 +8,7 @@ use leasehold_core::{
     safety::{InternalFolder, Trash, TrashedValue},
 };
 
-use super::{replica::Replica, source_attribute::Stored};
+use super::replica::{Replica, source_attribute::Stored};
 
 /// A value that was deleted or overwritten in a replica, without proof that a caller had replaced
 /// it.
@@ -28,7 +28,7 @@ pub struct KeptCopy {
     pub removed: SystemTime,
     /// The name of the store that keeps the value.
     pub copy: String,
-    pub(super) source: Arc<Replica>,
+    pub(crate) source: Arc<Replica>,
     trashed: TrashedValue,
     /// The version that the value had in the primary.
     version: Version,
@@ -70,7 +70,7 @@ impl KeptCopy {
 
 impl Replica {
     /// Lists the values in the trash, the oldest first.
-    pub(super) fn trash(self: Arc<Self>) -> BoxStream<'static, Result<KeptCopy>> {
+    pub(crate) fn trash(self: Arc<Self>) -> BoxStream<'static, Result<KeptCopy>> {
         let list = async move {
             let values = self.link.trash().await?;
             let list = values.list();
@@ -89,7 +89,7 @@ impl Replica {
 
     /// Writes a value from the trash to the primary. Returns `false` if a record of coordination
     /// has its key.
-    pub(super) async fn recover(&self, value: &KeptCopy) -> Result<bool> {
+    pub(crate) async fn recover(&self, value: &KeptCopy) -> Result<bool> {
         let key = &value.key;
         let current = self.primary.head(key).await?;
         if value.is_refused_by(current.as_ref()) {

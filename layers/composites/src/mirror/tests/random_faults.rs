@@ -12,7 +12,7 @@ use leasehold_core::{Store, Version};
 use leasehold_layers::FaultInjection;
 
 use super::{MirrorStore, memory, open};
-use crate::{mirror::source_attribute::Stored, reserved_attributes::ReservedAttributes};
+use crate::{mirror::replica::source_attribute::Stored, reserved_attributes::ReservedAttributes};
 
 const ROUNDS: u64 = 50;
 const WRITES: usize = 40;

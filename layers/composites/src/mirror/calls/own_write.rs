@@ -1,0 +1,67 @@
+//! What a write through the mirror proves about the value that it replaces in a replica.
+
+use std::time::SystemTime;
+
+use leasehold_core::{Capability, Clock, Key, Metadata, StorageAdapter};
+
+/// A write of this process that the primary has acknowledged.
+///
+/// It supersedes only values that the primary has had. A replica can also have others: those of the
+/// time after the backup from which the primary was restored, or those of a clone of the primary.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum OwnWrite {
+    /// Nothing is known about the previous value.
+    Unchecked,
+    /// The key did not exist when the write started.
+    Created { started: SystemTime },
+    /// The primary had no write of the key between these two times.
+    Checked {
+        /// The time of the previous value, or `None` if the key did not exist.
+        previous: Option<SystemTime>,
+        started: SystemTime,
+    },
+}
+
+impl OwnWrite {
+    /// Describes a write of `key` that is about to start. `if_absent` says that it succeeds only if
+    /// the key does not exist.
+    pub(crate) async fn before(
+        primary: &dyn StorageAdapter,
+        key: &Key,
+        if_absent: bool,
+        clock: &dyn Clock,
+    ) -> Self {
+        let started = clock.wall();
+        if if_absent {
+            return Self::Created { started };
+        }
+        // On a bucket, the read would double the time of the write, and times are only seconds.
+        if !primary.capabilities().supports(Capability::UniqueVersions) {
+            return Self::Unchecked;
+        }
+        match primary.head(key).await {
+            Ok(Some(Metadata { modified: None, .. })) => Self::Unchecked,
+            Ok(Some(Metadata { modified, .. })) => Self::Checked { previous: modified, started },
+            // A damaged value must stay replaceable, and its copy is worth keeping.
+            Ok(None) | Err(_) => Self::Checked { previous: None, started },
+        }
+    }
+
+    /// Returns `false` if the primary may never have had the value that was `copied`.
+    pub(crate) fn supersedes(self, copied: &Metadata) -> bool {
+        match self {
+            Self::Unchecked => true,
+            Self::Created { started } => copied.modified >= Some(started),
+            Self::Checked { previous, started } => {
+                copied.modified.is_some_and(|written| Some(written) <= previous || written >= started)
+            }
+        }
+    }
+}
+
+/// Returns `true` for the record of a sequence or a counter. No operation deletes one.
+pub(crate) fn is_sequence(key: &str) -> bool {
+    let segments = Vec::from_iter(key.split('/'));
+    matches!(segments[..], [.., "_cluster", "ids", _, "pool"])
+        || segments.windows(3).any(|part| matches!(part, ["_cluster", "counters" | "counter-floors", _]))
+}
