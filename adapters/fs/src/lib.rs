@@ -121,7 +121,7 @@ compile_error!("leasehold-fs needs Unix, for example Linux or macOS");
 // The adapter: how a store is opened, and how its calls start. `records` keeps leases and locks
 // writable when other writes wait or fail.
 mod adapter;
-mod blocking;
+mod dispatch;
 mod io_limits;
 mod open;
 mod records;
@@ -157,6 +157,7 @@ mod sync_mark;
 
 // Files and directories.
 mod attributes;
+mod blocking;
 mod error;
 mod internal_files;
 mod layout;
