@@ -7,9 +7,9 @@
 //! | `state/log-end` | `log_end.rs` |
 //! | `state/incarnations` | `incarnations.rs` |
 //! | `state/recovery` | `recovery/record.rs` |
-//! | `state/snapshots%/` | `engine/snapshot_parts.rs`, and the messages in `messages/` |
-//! | `log/*.wal` | the records of `raft-log` 0.4.6 around the messages in `messages/` |
-//! | the service `leasehold.v1.Member` | `messages/` |
+//! | `state/snapshots%/` | `engine/snapshot_parts.rs`, and the messages in `messages.rs` |
+//! | `log/*.wal` | the records of `raft-log` 0.4.6 around the messages in `messages.rs` |
+//! | the service `leasehold.v1.Member` | `messages.rs` |
 //! | the effect of each command | `replica.rs` and `sessions.rs` |
 //!
 //! Format 2 adds the command `ConditionalBatch`. It changes no other file than the log.

@@ -46,7 +46,6 @@ mod session;
 mod convert;
 mod errors;
 mod group_id;
-#[expect(missing_docs, reason = "the fields are named like the options and results of the contract")]
 mod messages;
 
 mod server;

@@ -1,6 +1,7 @@
-//! Compares the files in `proto/` with the Rust types, and with the released protocols.
+//! Generates the Rust types of the files in `proto/`, and compares those with the released
+//! protocols.
 //!
-//! Both are read as text and reduced to definitions, one line each:
+//! For the comparison, the files are reduced to definitions, one line each:
 //!
 //! ```text
 //! message leasehold.v1.GetRequest
@@ -10,8 +11,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed assumption fails the test")]
 
+mod generator;
 mod proto;
-mod rust;
 
 use std::{
     collections::BTreeSet,
@@ -21,17 +22,6 @@ use std::{
 };
 
 type Definitions = BTreeSet<String>;
-
-#[test]
-fn proto_files_match_the_rust_types() {
-    let (proto, rust) = (proto::definitions(), rust::definitions());
-    assert!(
-        proto == rust,
-        "only in the Rust types:\n{}\nonly in proto/:\n{}",
-        difference(&rust, &proto),
-        difference(&proto, &rust)
-    );
-}
 
 #[test]
 fn released_definitions_are_unchanged() {
