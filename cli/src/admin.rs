@@ -33,7 +33,7 @@ use self::{
 };
 use crate::{exit::CliError, output};
 
-/// The option of all commands that can be monitored.
+// The option of all commands that can be monitored.
 #[derive(Args, Debug)]
 pub(crate) struct AdminArgs {
     /// Serve /healthz, /readyz and /metrics on this address, without TLS or credentials
@@ -41,7 +41,7 @@ pub(crate) struct AdminArgs {
     admin_listen: Option<String>,
 }
 
-/// The options that all servers have.
+// The options that all servers have.
 #[derive(Args, Debug)]
 pub(crate) struct MonitoringArgs {
     #[command(flatten)]

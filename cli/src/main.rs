@@ -22,7 +22,6 @@ mod outage;
 mod output;
 mod overview;
 mod progress;
-mod quick_parser;
 #[cfg(feature = "raft")]
 mod raft_member;
 #[cfg(test)]
@@ -56,13 +55,11 @@ use crate::{
 /// The time limit for the aborts of uploads at the end of a command.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(6);
 
-type Cli = CommandLine<Command>;
-
 /// A key-value store, locks and leader election on a directory, a bucket or a database
 #[derive(Parser, Debug)]
 #[command(name = "leasehold", version, long_version = version::LONG.as_str())]
 #[command(after_help = exit::HELP, max_term_width = 100)]
-struct CommandLine<C: Subcommand> {
+struct Cli {
     /// The store: a directory, s3://BUCKET/PREFIX, or another URL of `leasehold help stores`
     #[arg(long, value_name = "URL", env = "LEASEHOLD_STORE", hide_env_values = true)]
     #[arg(global = true, help_heading = "Store options")]
@@ -84,10 +81,13 @@ struct CommandLine<C: Subcommand> {
     #[arg(skip)]
     is_dry_run: bool,
     #[command(subcommand)]
-    command: C,
+    command: Command,
 }
 
+// To define the arguments of all commands would take a third of the start of a process. Tests read
+// these definitions.
 #[derive(Subcommand, Debug)]
+#[cfg_attr(not(test), command(defer = true))]
 enum Command {
     /// Create a store
     Init(init::InitArgs),
@@ -211,7 +211,7 @@ impl Command {
 }
 
 fn main() -> ExitCode {
-    let mut cli = match quick_parser::parse(&env::args_os().collect::<Vec<_>>()).map_or_else(parse, Ok) {
+    let mut cli = match parse() {
         Ok(cli) => cli,
         Err(error) => return explain(error),
     };
@@ -263,14 +263,10 @@ fn main() -> ExitCode {
     exit_code(result)
 }
 
-/// Parses the command line with the definitions of all commands.
 fn parse() -> Result<Cli, clap::Error> {
     let root = Cli::command();
     let template = overview::template(&root);
-    from_matches(&root.help_template(template).try_get_matches()?)
-}
-
-fn from_matches(matches: &clap::ArgMatches) -> Result<Cli, clap::Error> {
+    let matches = &root.help_template(template).try_get_matches()?;
     let mut levels = iter::successors(Some(matches), |level| Some(level.subcommand()?.1));
     let is_dry_run = levels.any(|level| matches!(level.try_get_one("dry_run"), Ok(Some(true))));
     Ok(Cli { is_dry_run, ..Cli::from_arg_matches(matches)? })

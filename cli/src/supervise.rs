@@ -98,7 +98,7 @@ Otherwise the exit code is that of CMD. If CMD does not start, it is one of thos
     )
 }
 
-/// The options of `lock`, `semaphore` and `elect`, and the command that they run.
+// The options of `lock`, `semaphore` and `elect`, and the command that they run.
 #[derive(Args, Debug)]
 pub(crate) struct SuperviseArgs {
     /// The time that others must wait if this machine fails, from 100ms to 24h

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{exit::CliError, text_file};
 
-/// The options for TLS of `serve store` and `serve s3`.
+// The options for TLS of `serve store` and `serve s3`.
 #[derive(Args, Debug)]
 pub(crate) struct TlsArgs {
     /// The certificate of the server, as PEM text

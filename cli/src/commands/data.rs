@@ -29,6 +29,7 @@ use crate::{
 };
 
 #[derive(Subcommand, Debug)]
+#[cfg_attr(not(test), command(defer = true))]
 pub(crate) enum DataCommand {
     /// Print a value
     Get(get::GetArgs),

@@ -69,7 +69,7 @@ struct StackArgs {
     json: bool,
 }
 
-/// The options of the commands that delete and overwrite values in a replica.
+// The options of the commands that delete and overwrite values in a replica.
 #[derive(Args, Debug)]
 struct ChangeArgs {
     /// Print what would change, and write nothing; with --verbose, also each key

@@ -35,7 +35,7 @@ use crate::{
 /// The hidden subcommand that runs the supervisor of a job.
 pub(crate) const JOB_COMMAND: &str = "log-job";
 
-/// The arguments of the hidden command that supervises a job.
+// The arguments of the hidden command that supervises a job.
 #[derive(Args, Debug)]
 pub(crate) struct JobArgs {
     /// The id of the worker

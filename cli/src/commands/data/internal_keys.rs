@@ -20,7 +20,7 @@ fn danger(key: &str) -> Option<&'static str> {
     })
 }
 
-/// Protects the internal records from changes by mistake.
+// Protects the internal records from changes by mistake.
 #[derive(Args, Debug)]
 pub(super) struct ForceArg {
     /// Allow a change to the internal records below _cluster/, _leasehold/, _locks/, _s3/, _shards/

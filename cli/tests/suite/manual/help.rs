@@ -63,3 +63,16 @@ fn word_below_a_command_suggests_no_other_command() {
     let error = run(&mut leasehold(["log", "rm", "jobs"])).expect(2).stderr;
     assert!(error.contains("'rm'") && !error.contains("'del'"), "{error}");
 }
+
+/// The arguments of a command are defined late, so a doc comment on them would replace its purpose.
+#[test]
+fn help_of_each_command_starts_with_its_purpose() {
+    let overview = run(&mut leasehold(["--help"])).expect(0).stdout;
+    let (_, commands) = overview.split_once("Read and write values:").unwrap();
+    let (commands, _) = commands.split_once("\nOptions:").unwrap();
+    for line in commands.lines().filter_map(|line| line.strip_prefix("  ")) {
+        let (name, purpose) = line.split_once(' ').unwrap();
+        let help = run(&mut leasehold([name, "--help"])).expect(0).stdout;
+        assert!(help.starts_with(purpose.trim()), "{name}: {help}");
+    }
+}
