@@ -225,7 +225,8 @@ fn first_of_each_key(mut values: Vec<KeptCopy>) -> Vec<KeptCopy> {
     newest.into_values().collect()
 }
 
-/// Returns `true` if `trashed` is a slot that a compaction has emptied, or whose place segments have.
+/// Returns `true` if `trashed` is a slot that a compaction has emptied, or whose place segments
+/// have.
 ///
 /// `stored` is the store below the layers of `stack`.
 async fn is_compacted_slot(stack: &Stack, stored: &Store, trashed: &KeptCopy) -> Result<bool> {

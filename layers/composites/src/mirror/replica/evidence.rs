@@ -22,7 +22,8 @@ const MOVE_ADVICE: &str =
     "change the URL of the replica to a new, empty store, and run `leasehold mirror set-copies`";
 
 impl Replica {
-    /// Returns the evidence for replacing the copy of `copied` by `primary`, the value in the primary.
+    /// Returns the evidence for replacing the copy of `copied` by `primary`, the value in the
+    /// primary.
     ///
     /// Returns `None` if the primary has the older value, and the rules forbid to copy it.
     ///

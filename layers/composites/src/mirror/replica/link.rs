@@ -210,8 +210,8 @@ impl Link {
         format!("{}id", self.folder)
     }
 
-    /// Works like [`check_primary`](Self::check_primary), and refuses a replica that was emptied after
-    /// the mirror was opened.
+    /// Works like [`check_primary`](Self::check_primary), and refuses a replica that was emptied
+    /// after the mirror was opened.
     async fn check_replica(&self) -> Result<bool> {
         let is_tied = self.check_primary().await?;
         if !is_tied && Box::pin(find(&self.replica)).await?.1.is_none() {

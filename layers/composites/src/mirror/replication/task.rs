@@ -19,7 +19,8 @@ use crate::{
     scan::MAX_CONCURRENT_KEYS,
 };
 
-/// The time for which a flush leaves the due keys to the task of another runtime, which may be idle.
+/// The time for which a flush leaves the due keys to the task of another runtime, which may be
+/// idle.
 const HEAD_START: Duration = Duration::from_secs(1);
 /// The limit of the calls to one replica that continue after their write has returned.
 const MAX_CONTINUED_CALLS: usize = 64;
@@ -46,8 +47,8 @@ impl ReplicationTask {
         Self { replica, task: Mutex::default(), continued: Mutex::default() }
     }
 
-    /// Waits until the task has tried the keys that are due. Returns `false` if the caller must copy
-    /// them, because the task has ended or may not be running.
+    /// Waits until the task has tried the keys that are due. Returns `false` if the caller must
+    /// copy them, because the task has ended or may not be running.
     ///
     /// A caller that copied them beside the task would send each value twice.
     pub(crate) async fn catch_up(&self) -> bool {
