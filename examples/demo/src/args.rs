@@ -20,7 +20,7 @@ end, and kept after a failure.
 
 Exits with 0 if every result is correct, and with 1 if not.";
 
-/// The options of the demo.
+/// Show that processes on one store survive failures without losing data
 #[derive(Args, Clone, Debug, Serialize, Deserialize)]
 #[command(after_help = HELP)]
 pub struct DemoArgs {
