@@ -192,7 +192,7 @@ pub struct OpenStack {
     pub failed_members: Vec<Error>,
     /// The stores between which the keys are divided, for
     /// [`Tiered::hot_parts`](leasehold_composites::Tiered::hot_parts) and
-    /// [`Mirror::primary_parts`](leasehold_composites::Mirror::primary_parts).
+    /// [`Mirror::home_parts`](leasehold_composites::Mirror::home_parts).
     pub parts: Vec<Store>,
     /// The guards of this stack file, and of those in it that have layers to record.
     guards: Vec<Arc<FrameGuard>>,

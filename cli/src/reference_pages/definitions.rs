@@ -25,6 +25,7 @@ pub(super) fn settings(source: &str, name: &str) -> String {
     for Member { declaration, documentation, attributes: own } in fields {
         assert!(!documentation.is_empty(), "`{declaration}` of {name} needs a comment");
         let (field, rust_type) = declaration.split_once(": ").unwrap();
+        let field = own.split_once("rename = \"").map_or(field, |(_, rest)| rest.split_once('"').unwrap().0);
         let setting = if attributes.contains("kebab-case") { field.replace('_', "-") } else { field.into() };
         let required =
             if rust_type.starts_with("Option<") || own.contains("default") { "" } else { ", required" };

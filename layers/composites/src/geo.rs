@@ -129,7 +129,7 @@ impl Geo {
         self
     }
 
-    /// Works like [`Mirror::primary_parts`](crate::Mirror::primary_parts) for the store of
+    /// Works like [`Mirror::home_parts`](crate::Mirror::home_parts) for the store of
     /// `region`.
     pub fn region_parts(mut self, region: &str, parts: impl IntoIterator<Item = Store>) -> Self {
         self.parts.insert(region.to_owned(), parts.into_iter().collect());

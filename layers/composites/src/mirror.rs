@@ -48,7 +48,7 @@ pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// The description of a mirror in the records of its stores.
 const SETTINGS: &str = Kind::Mirror.as_str();
 
-/// Keeps replicas of a store, the primary (`home` in code), in other stores.
+/// Keeps replicas of a store, the primary, in other stores.
 ///
 /// ```text
 ///                     ┌─ primary   decides all writes, and has the current values
@@ -103,11 +103,11 @@ const SETTINGS: &str = Kind::Mirror.as_str();
 /// # use leasehold_core::Store;
 /// # use leasehold_memory::Memory;
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold_core::Result<()> {
-/// # let (home, copy) = (Store::new(Memory::new()), Store::new(Memory::new()));
-/// let mirror = Mirror::new(home).copy(copy.clone()).open().await?;
+/// # let (primary, replica) = (Store::new(Memory::new()), Store::new(Memory::new()));
+/// let mirror = Mirror::new(primary).copy(replica.clone()).open().await?;
 /// mirror.store().put("report", "42 orders").await?;
 /// mirror.run().await?; // or wait some milliseconds
-/// assert_eq!(copy.get("report").await?.unwrap().text().await?, "42 orders");
+/// assert_eq!(replica.get("report").await?.unwrap().text().await?, "42 orders");
 /// # Ok(()) }
 /// ```
 #[derive(Clone, Debug)]

@@ -1,6 +1,6 @@
 //! Small values that replace those of callers, for example after a value was moved or deleted.
 //!
-//! An attribute of the mark describes what it means. See
+//! An attribute of the placeholder describes what it means. See
 //! [`ReservedAttributes`](crate::reserved_attributes::ReservedAttributes).
 
 use std::time::{Duration, SystemTime};
@@ -8,21 +8,21 @@ use std::time::{Duration, SystemTime};
 pub(crate) use leasehold_core::safety::{PLACEHOLDER_BYTES, is_placeholder_content};
 use leasehold_core::{Body, Environment};
 
-/// The number of hexadecimal digits in the content of a mark.
+/// The number of hexadecimal digits in the content of a placeholder.
 pub(crate) const PLACEHOLDER_DIGITS: usize = 24;
-/// The attribute of a value of a caller that would otherwise be taken for a damaged mark.
+/// The attribute of a value of a caller that would otherwise be taken for a damaged placeholder.
 pub(crate) const LOOKS_LIKE_PLACEHOLDER: &str = "value";
-/// The content of a mark, followed by random digits.
+/// The content of a placeholder, followed by random digits.
 const MAGIC: &str = "leasehold-mark/1 ";
 
-/// Returns the content of a new mark.
+/// Returns the content of a new placeholder.
 ///
 /// It is random, so that versions that are derived from the content differ, too.
 pub(crate) fn placeholder_body(environment: &Environment) -> Body {
     Body::from(format!("{MAGIC}{}\n", &environment.random_id()[..PLACEHOLDER_DIGITS]))
 }
 
-/// Returns `true` for the content of a mark.
+/// Returns `true` for the content of a placeholder.
 pub(crate) fn is_placeholder(content: &[u8]) -> bool {
     content.len() as u64 == PLACEHOLDER_BYTES && content.starts_with(MAGIC.as_bytes())
 }

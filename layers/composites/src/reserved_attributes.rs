@@ -51,9 +51,11 @@ impl ReservedAttributes {
         attributes.iter().find(|(full, _)| is_searched(full)).map(|(_, value)| value)
     }
 
-    /// Returns the attribute that makes a value a mark, if the value also has the size of one.
+    /// Returns the attribute that makes a value a placeholder, if the value also has the size of
+    /// one.
     ///
-    /// `cp -a` overwrites an existing file in place, so a value can have the attribute of a mark.
+    /// `cp -a` overwrites an existing file in place, so a value can have the attribute of a
+    /// placeholder.
     pub(crate) fn of_placeholder<'a>(&self, metadata: &'a Metadata, name: &str) -> Option<&'a str> {
         self.get(&metadata.attributes, name).filter(|_| metadata.size == PLACEHOLDER_BYTES)
     }
@@ -110,7 +112,7 @@ impl ReservedAttributes {
         name.starts_with(PREFIX) && !is_outer
     }
 
-    /// Returns the attributes of a tombstone: the mark of a key that was deleted.
+    /// Returns the attributes of a tombstone.
     pub(crate) fn tombstone(&self) -> Attributes {
         self.add(Attributes::new(), TOMBSTONE, "1").expect("the name and the value are valid")
     }

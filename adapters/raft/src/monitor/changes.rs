@@ -17,7 +17,7 @@ pub(super) async fn report(group: &Group) -> Infallible {
     let (mut members, mut last_term) = (Members::new(), None);
     loop {
         let NodeStatus { leader, term, members: current, .. } = group.status();
-        let role = |is_voter| if is_voter { "voter" } else { "observer" };
+        let role = |is_voter| if is_voter { "voter" } else { "learner" };
         let current =
             current.into_iter().map(|member| (member.name, (role(member.is_voter), member.address)));
         let current = current.collect();

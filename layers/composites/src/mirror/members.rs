@@ -33,7 +33,7 @@ pub struct CopiesPlan {
 }
 
 impl Mirror {
-    /// Returns the number of replicas of the primary `home`, or `None` if it has recorded none.
+    /// Returns the number of replicas of `primary`, or `None` if it has recorded none.
     ///
     /// # Errors
     /// The error of the store.

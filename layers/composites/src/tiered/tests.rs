@@ -79,7 +79,7 @@ async fn moved_value_keeps_version_metadata_and_content() {
     assert_eq!(text(store, "a/b").await.unwrap(), "value");
     let unchanged = store.get("a/b").if_none_match(version).await.unwrap();
     assert!(matches!(unchanged, leasehold_core::GetResult::NotModified));
-    // This range is past the end of the mark in the hot store.
+    // This range is past the end of the stub in the hot store.
     store.put("long", "0123456789".repeat(10)).await.unwrap();
     tiered.run().await.unwrap();
     let part = store.get("long").range(95..).await.unwrap().unwrap();
@@ -157,7 +157,7 @@ async fn write_during_the_move_wins() {
     assert_eq!(text(tiered.store(), "k").await.unwrap(), "new");
 }
 
-/// Runs `other` after a first pass has stored a value in the cold store, but not its mark.
+/// Runs `other` after a first run has stored a value in the cold store, but not its stub.
 async fn run_during_the_move(other: impl AsyncFnOnce(&Store, &Store)) {
     let (hot, cold) = (Store::new(Memory::new()), Store::new(Memory::new()));
     let faults = FaultInjection::new();

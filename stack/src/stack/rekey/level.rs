@@ -113,9 +113,9 @@ impl Stack {
         let encrypts = |(_, layer): &(usize, LayerSettings)| matches!(layer, LayerSettings::Encrypt(_));
         let what = match &self.source {
             source if source.members().is_empty() => return None,
-            _ if self.layers.iter().any(encrypts) => "copies, cold values and kept values",
+            _ if self.layers.iter().any(encrypts) => "replicas, cold values and the trash",
             Source::Replicated(source) if source.writes_anywhere() => {
-                "unsynced writes and kept values of write-anywhere keys"
+                "unsynced writes and the trash of multi-primary keys"
             }
             _ => return None,
         };

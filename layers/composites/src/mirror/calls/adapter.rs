@@ -175,8 +175,8 @@ impl fmt::Debug for MirrorAdapter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let replicas: Vec<_> = self.replicas.iter().map(|task| &task.replica.store).collect();
         f.debug_struct("Mirror")
-            .field("home", &self.primary)
-            .field("copies", &replicas)
+            .field("primary", &self.primary)
+            .field("replicas", &replicas)
             .finish_non_exhaustive()
     }
 }

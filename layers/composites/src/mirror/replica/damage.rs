@@ -18,7 +18,8 @@ use crate::{
 const FOOTER_BYTES: u64 = 32;
 
 impl Replica {
-    /// Checks that the `copied` value is not the last intact one. `primary` is that of the primary.
+    /// Checks that the `copied` value is not the last intact one. `primary` has its metadata in the
+    /// primary.
     ///
     /// # Errors
     /// Returns [`Corrupt`](ErrorKind::Corrupt) if the primary's value is lost or damaged.

@@ -66,7 +66,7 @@ impl SyncRecord {
 
     /// Returns the number of syncs that have compared all keys. It is the clock of tombstones.
     ///
-    /// Releases up to 0.1.2 count only `passes`. With the lower number, tombstones stay longer.
+    /// Releases up to 0.1.2 count only `syncs`. With the lower number, tombstones stay longer.
     pub(crate) fn scans(&self) -> u64 {
         self.syncs.saturating_add(self.partial.unwrap_or(0))
     }
