@@ -7,6 +7,7 @@ __all__ = [
     "Attempts",
     "Call",
     "Completions",
+    "Download",
     "Held",
     "Store",
     "Transaction",
