@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     group::Group,
-    messages::{Member, StatusRequest},
+    messages::StatusRequest,
     peers::{self, Credentials},
 };
 
@@ -73,14 +73,41 @@ impl Group {
         self.access.borrow().default_role == Role::Client
     }
 
+    /// Returns `true` if the log of this member has reached the entry that has added it.
+    fn knows_members(&self) -> bool {
+        self.members().iter().any(|(id, _)| *id == self.member)
+    }
+
+    /// Lets a member that has just joined accept the callers that its `peers` accept.
+    ///
+    /// Otherwise a leader without the access token could not send it the log.
+    pub(crate) async fn follow_access_of(&self, peers: &[String]) {
+        if self.knows_members() {
+            return;
+        }
+        let responses = join_all(peers.iter().map(|address| self.accepted_by(address))).await;
+        if responses.iter().any(Option::is_some) && !responses.contains(&Some(Accepts::OnlyToken)) {
+            self.set_open(true).await;
+        }
+    }
+
+    async fn set_open(&self, is_open: bool) {
+        // Without the file, the next start asks again.
+        _ = AccessRecord { needs_roles: false, is_open }.write(&self.state).await;
+        self.access.send_modify(|access| access.requires_token = !is_open);
+    }
+
     /// Asks the other members whether they have the access token, and follows their responses.
     ///
     /// Skips those in `with_token`, and adds to it. Returns `true` if the token is required
     /// permanently.
     pub(crate) async fn settle_access(&self, with_token: &mut Vec<u64>) -> bool {
+        if !self.knows_members() {
+            return false;
+        }
         let mut others = self.members();
         others.retain(|(id, _)| *id != self.member && !with_token.contains(id));
-        let responses = join_all(others.iter().map(|(_, member)| self.accepted_by(member))).await;
+        let responses = join_all(others.iter().map(|(_, member)| self.accepted_by(&member.address))).await;
         let has_token = |accepts: &Option<Accepts>| accepts.is_some_and(|accepts| accepts != Accepts::All);
         with_token
             .extend(others.iter().zip(&responses).filter(|(_, it)| has_token(it)).map(|((id, _), _)| id));
@@ -88,9 +115,7 @@ impl Group {
         let is_settled =
             responses.iter().all(has_token) || !was_open && responses.contains(&Some(Accepts::OnlyToken));
         if is_settled || !was_open && responses.contains(&Some(Accepts::All)) {
-            // Without the file, the next start asks again.
-            _ = AccessRecord { needs_roles: false, is_open: !is_settled }.write(&self.state).await;
-            self.access.send_modify(|access| access.requires_token = is_settled);
+            self.set_open(!is_settled).await;
         }
         is_settled
     }
@@ -115,12 +140,12 @@ impl Group {
         }
     }
 
-    /// Returns `None` if `member` does not respond.
-    async fn accepted_by(&self, member: &Member) -> Option<Accepts> {
+    /// Returns `None` if the member at `address` does not respond.
+    async fn accepted_by(&self, address: &str) -> Option<Accepts> {
         let accepts = async |token: Option<&'static str>| {
             let credentials =
                 Credentials { token: token.map(HeaderValue::from_static), ..Credentials::default() };
-            let calls = peers::connect(&member.address, &Arc::new(RwLock::new(credentials))).ok()?;
+            let calls = peers::connect(address, &Arc::new(RwLock::new(credentials))).ok()?;
             let status = peers::in_group(calls, self.id).unary(StatusRequest { is_forwarded: true });
             match tokio::time::timeout(TIMEOUT, status).await.ok()? {
                 Ok(_) => Some(true),

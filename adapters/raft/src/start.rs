@@ -159,9 +159,11 @@ impl NodeBuilder {
         group.check_start(&self.peers).await?;
         let mut tasks = JoinSet::new();
         let (has_only_token, mut with_token) = (self.tls.is_none() && !self.lacks_credentials(), Vec::new());
-        if has_only_token && access.is_none_or(|it| it.is_open) && !group.settle_access(&mut with_token).await
-        {
-            tasks.spawn(group.clone().wait_for_tokens(with_token));
+        if has_only_token && access.is_none_or(|it| it.is_open) {
+            group.follow_access_of(&self.peers).await;
+            if !group.settle_access(&mut with_token).await {
+                tasks.spawn(group.clone().wait_for_tokens(with_token));
+            }
         }
         group.raft.enable_elections();
         let server = self.server(&group).serve(socket.listen(BACKLOG).map_err(cannot_listen)?)?;

@@ -91,3 +91,22 @@ async fn restarts_during_the_upgrade_lock_no_member_out() {
         cluster.store(upgraded).put("k", "v").await.unwrap();
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_that_joins_during_the_upgrade_locks_no_member_out() {
+    let (mut cluster, directory) = (Cluster::start(3).await, tempfile::tempdir().unwrap());
+    let builder = Node::builder("new", directory.path().join("new")).listen("127.0.0.1:0").token("secret");
+    let new = builder.observer().peer(cluster.address(0)).start().await.unwrap();
+    let address = new.url().trim_start_matches("leasehold://").to_owned();
+    assert_eq!(increment(address.clone(), None).await.unwrap(), 1);
+    for upgraded in 0..3 {
+        assert!(!is_refused(&cluster, upgraded.max(1) - 1, None).await);
+        cluster.stop(upgraded).await;
+        cluster.builders[upgraded] = cluster.builders[upgraded].clone().token("secret");
+        cluster.restart(upgraded).await;
+    }
+    while Remote::connect([address.clone()]).await.is_ok() {
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(increment(address, Some("secret")).await.unwrap(), 2);
+}
