@@ -219,6 +219,17 @@ fn ui_responds_beside_idle_connections() {
 }
 
 #[test]
+fn ui_responds_to_a_burst_of_connections() {
+    let store = TestStore::new();
+    let ui = Ui::start(store.command(["ui"]));
+    let mut burst = Vec::from_iter((0..200).map(|_| TcpStream::connect(&ui.address).unwrap()));
+    for stream in &mut burst {
+        stream.write_all(b"GET /page.css HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+    }
+    assert!(burst.iter_mut().all(|stream| stream.read(&mut [0]).unwrap() == 1));
+}
+
+#[test]
 fn ui_with_damaged_records_shows_the_rest() {
     let store = TestStore::new();
     let _holder = hold(&store, &["lock", "nightly"]);
