@@ -10,7 +10,7 @@ use leasehold_core::{
 use crate::{
     Snapshot,
     index::{part_key, read_damaged},
-    origin::{Lineage, SourceRecord, read_record, read_recovery},
+    origin::{Lineage, Origin, SourceRecord, read_record, read_recovery},
     source::if_readable,
 };
 
@@ -88,6 +88,7 @@ impl SeriesList {
         let candidates = self.filter(|it| owner.id().zip(it.source_id()).is_none_or(|(a, b)| a == b));
         // A snapshot that has failed to identify its store does not show that another one exists.
         let known = candidates.filter(|snapshot| snapshot.missing.identity.is_none());
+        let known = known.filter(|snapshot| !known.was_adopted_after(snapshot));
         let has_series = known.0.iter().any(|snapshot| owner.has_saved(snapshot));
         let snapshot = known.0.iter().rfind(|snapshot| snapshot.is_complete()).filter(|newest| {
             match owner.has_saved(newest) {
@@ -114,6 +115,19 @@ impl SeriesList {
         self.0
             .iter()
             .all(|it| it.source_id() == snapshot.source_id() && it.lineage().is_some_and(is_replaced))
+    }
+
+    /// Returns `true` for the snapshot of a clone that has later saved as the original.
+    ///
+    /// Release 0.1.4 records no adoption, so such a snapshot seems to be of another store.
+    fn was_adopted_after(&self, snapshot: &Snapshot) -> bool {
+        let Some(Origin { id, instance: instance @ Some(_), series: None, is_clone: true, .. }) =
+            &snapshot.origin
+        else {
+            return false;
+        };
+        let later = self.0.iter().filter(|it| it.is_complete() && it.generation() > snapshot.generation());
+        later.flat_map(|it| &it.origin).any(|it| !it.is_clone && (&it.id, &it.instance) == (id, instance))
     }
 
     /// Returns the name of the newest snapshot of each series.

@@ -90,6 +90,22 @@ async fn stores_continue_their_snapshots_of_earlier_releases() {
 }
 
 #[tokio::test]
+async fn restore_follows_a_move_under_release_0_1_4() {
+    let [target, ..] = stores();
+    let (repository, original) = (repository(&target), store('o'));
+    let chosen = async || repository.series().await.unwrap().for_restore(None).await.unwrap().snapshot;
+    save(&repository, &[&original]).await;
+    let moved = clone_of(&original, 'm').await;
+    save(&repository, &[&moved]).await;
+    drop_fields(&target, &[&moved], &["series"]).await;
+    assert!(chosen().await.is_none());
+    Identity::adopt(&moved).await.unwrap();
+    save(&repository, &[&moved]).await;
+    drop_fields(&target, &[&moved], &["series"]).await;
+    assert_eq!(chosen().await.unwrap().generation(), 3);
+}
+
+#[tokio::test]
 async fn another_place_of_an_original_continues_its_series() {
     let (repository, old, migrated) = (repository(&stores()[0]), store('o'), store('n'));
     save(&repository, &[&old]).await;
