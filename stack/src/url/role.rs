@@ -334,17 +334,27 @@ impl Member {
     }
 
     /// Works like [`check_write`](Self::check_write), but a key that a route or a table of
-    /// partitions may hide can be deleted. Their stack file does not reach it.
+    /// partitions may hide can be deleted. Their stack file does not reach it. The same holds for
+    /// a tombstone in a replica, which keeps some servers from storing the keys below it.
     async fn check_delete(&self, operation: &'static str, key: &Key) -> Result<()> {
         let Err(refusal) = self.check_write(operation, key, false).await else { return Ok(()) };
         let may_hide = |part: &Membership| {
             part.unfinished_command().is_none()
                 && (part.kind() == Some(Kind::Partitions) || part.routes_elsewhere(key))
         };
-        let is_hidden = self.enclosing.get().is_none()
-            && self.part.get().is_some_and(may_hide)
-            && Box::pin(self.inner.head(key)).await?.is_some();
+        let is_hidden = match self.part.get().filter(|_| self.enclosing.get().is_none()) {
+            Some(part) if may_hide(part) => Box::pin(self.inner.head(key)).await?.is_some(),
+            Some(part) if matches!(part.role(), Role::Replica(_)) => {
+                Box::pin(self.has_tombstone(key)).await?
+            }
+            _ => false,
+        };
         if is_hidden { self.check_access(operation, key).await } else { Err(refusal) }
+    }
+
+    async fn has_tombstone(&self, key: &Key) -> Result<bool> {
+        let Some(stored) = self.inner.head(key).await? else { return Ok(false) };
+        Ok(matches!(self.interpret(key, &stored, None).await?, Stored::Tombstone))
     }
 
     /// Returns `true` if a replica, a partition or a store of a route accepts a write of `key`.
@@ -388,14 +398,14 @@ impl Member {
         } else if has("tombstone") {
             Stored::Tombstone
         } else if has("cold") {
-            Stored::Placeholder
+            Stored::Stub
         } else if names().next().is_some()
             || content.is_none() && !self.has_content_of_placeholder(key).await?
         {
             Stored::Value
         } else if matches!(role, Effect::Hot | Effect::Recovering) {
             // A clone of the files has lost the attributes.
-            Stored::Placeholder
+            Stored::Stub
         } else {
             Stored::Tombstone
         })
@@ -422,7 +432,7 @@ fn may_be_placeholder(metadata: &Metadata) -> bool {
 enum Stored {
     Value,
     /// The value is in a cold store.
-    Placeholder,
+    Stub,
     /// The key was deleted.
     Tombstone,
 }

@@ -160,7 +160,8 @@ fn nested_key_error(server: &Server, other: &str) -> Error {
     let other = other.strip_prefix(&server.prefix).unwrap_or(other);
     Error::invalid_input(format!(
         "the server cannot list a key together with the keys below it, and has {other:?} as a value, a \
-         tombstone or a delete marker, so nothing was written; use another name, or another server"
+         tombstone or a delete marker, so nothing was written; use another name or another server, or \
+         remove a tombstone of a replica with `leasehold del` and the URL of that replica"
     ))
     .with_refusal(Refusal::UnfitKey)
 }

@@ -3,6 +3,16 @@
 use crate::support::workspace::workspace;
 
 #[test]
+fn replica_by_its_url_deletes_only_tombstones() {
+    let workspace = workspace(
+        r#"stack stack.toml "{ home = 'data', copies = ['replica'] }"
+        $LH init; $LH put a 1; $LH put b 2; $LH del a; $LH mirror run; test -e replica/a"#,
+    );
+    workspace.run("$LH --store replica del b").expect_error(2, "use their stack file");
+    workspace.run("$LH --store replica del a && test ! -e replica/a && $LH check").expect(0);
+}
+
+#[test]
 #[cfg(feature = "sqlite")]
 fn replica_that_refuses_a_segment_keeps_its_slots() {
     let workspace = workspace(&format!(

@@ -174,7 +174,7 @@ impl Member {
         match self.interpret(key, metadata, content).await? {
             Stored::Value => Ok(true),
             Stored::Tombstone => Ok(false),
-            Stored::Placeholder => {
+            Stored::Stub => {
                 let message = "this is the hot store of a tiered store, and the value is in the cold one; use the \
                                stack file that names both";
                 Err(Error::invalid_input(message).with_context(operation, key).with_store(&self.inner))
