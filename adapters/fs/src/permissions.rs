@@ -168,7 +168,7 @@ pub(crate) fn make_private_if_empty(directory: BorrowedFd<'_>) {
     if !current.contains(Mode::WGRP)
         && fs::Dir::read_from(directory).is_ok_and(|mut names| names.all(|it| it.is_ok_and(is_no_content)))
     {
-        let _ = fs::fchmod(directory, current & Mode::RWXU);
+        let _ = fs::fchmod(directory, current & (Mode::RWXU | Mode::SGID));
     }
 }
 

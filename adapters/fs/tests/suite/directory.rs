@@ -133,11 +133,16 @@ async fn store_behind_a_linked_root_is_listed() {
 
 #[tokio::test]
 async fn empty_directory_becomes_private_unless_shared() {
-    let cases =
-        [(0o755, "", 0o700), (0o755, "lost+found", 0o700), (0o775, "", 0o775), (0o755, "photos%", 0o755)];
+    let cases = [
+        (0o755, "", 0o700),
+        (0o2750, "", 0o2700),
+        (0o755, "lost+found", 0o700),
+        (0o775, "", 0o775),
+        (0o755, "photos%", 0o755),
+    ];
     for (before, content, after) in cases {
         let root = directory();
-        let mode = || fs::metadata(root.path()).unwrap().permissions().mode() & 0o777;
+        let mode = || fs::metadata(root.path()).unwrap().permissions().mode() & 0o2777;
         fs::create_dir_all(root.path().join(content)).unwrap();
         fs::set_permissions(root.path(), fs::Permissions::from_mode(before)).unwrap();
         Fs::open(root.path()).create(false).await.unwrap_err();
