@@ -41,7 +41,11 @@ pub async fn live_holder(store: &Store) -> Result<Option<(String, String)>> {
         }
     }
     for ((namespace, folder), names) in folders {
-        let store = namespace.strip_prefix('/').map_or(Ok(store.clone()), |name| store.namespace(name))?;
+        // No program has a lock below a prefix that is not a namespace.
+        let Ok(store) = namespace.strip_prefix('/').map_or(Ok(store.clone()), |name| store.namespace(name))
+        else {
+            continue;
+        };
         if let Some((name, holder)) = first_live(store, folder, names).await? {
             return Ok(Some((format!("{namespace}/{folder}/{name}").split_off(1), holder)));
         }

@@ -213,6 +213,12 @@ fn offline_migration_beside_a_live_holder_is_refused() {
 }
 
 #[test]
+fn offline_migration_copies_a_key_that_looks_like_a_lock() {
+    let setup = r#"stack stack.toml "'data'"; $LH init; $LH put --force a//_locks/x 1"#;
+    crate::support::workspace::workspace(setup).run("$LH migrate data new --offline").expect(0);
+}
+
+#[test]
 fn offline_migration_after_a_killed_holder_succeeds() {
     let workspace =
         crate::support::workspace::workspace(r#"stack stack.toml "'data'"; $LH init; $LH put a 1"#);
