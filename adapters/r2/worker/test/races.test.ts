@@ -59,6 +59,8 @@ test("age includes the time of the read", async () => {
   await (await worker.bucket()).put("aged", "one");
   // Timers can be a millisecond early.
   await worker.request("/aged", { headers: { "x-bucket-fault": "slow-response 1100" } });
+  // A request before the cache is filled would read the bucket, and cache a younger value.
+  await worker.waitUntilCached("/aged");
   assert.ok(Number((await worker.requestCached("/aged")).headers.age) >= 1);
 });
 

@@ -92,6 +92,18 @@ export class TestWorker {
     await (await this.cache()).put(this.origin + path, new Response(body, { headers }));
   }
 
+  /** Waits until the cache has an entry for `path`, without a request to the Worker. */
+  async waitUntilCached(path: string): Promise<void> {
+    for (let attempt = 0; attempt < 500; attempt += 1) {
+      const entry = await (await this.cache()).match(this.origin + path);
+      if (entry !== undefined) {
+        await entry.arrayBuffer();
+        return;
+      }
+    }
+    throw new Error(`${path} was not cached`);
+  }
+
   /** Sends a request, with the token unless `headers` contain another one. `path` is sent unchanged. */
   async request(path: string, { method = "GET", headers = {}, body }: RequestOptions = {}): Promise<WorkerResponse> {
     const { promise, resolve, reject } = Promise.withResolvers<WorkerResponse>();
