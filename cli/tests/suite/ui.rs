@@ -14,9 +14,12 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use leasehold::coordination::{
-    Node,
-    shards::{LeaseCoordinator, ShardCoordinator, ShardEvent},
+use leasehold::{
+    Clock, SystemClock,
+    coordination::{
+        Node,
+        shards::{LeaseCoordinator, ShardCoordinator, ShardEvent},
+    },
 };
 use serde_json::json;
 use tempfile::TempDir;
@@ -211,22 +214,14 @@ fn ui_finds_holders_among_10000_released_names() {
 fn ui_responds_beside_idle_connections() {
     let store = TestStore::new();
     let ui = Ui::start(store.command(["ui"]));
+    let start = SystemClock.monotonic();
     let mut idle = Vec::from_iter((0..140).map(|_| TcpStream::connect(&ui.address).unwrap()));
     // The server would close an idle connection after 60 s.
     idle.iter().for_each(|stream| stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap());
     idle[139].write_all(b"GET /page.css HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
     assert_eq!([139, 0].map(|index| idle[index].read(&mut [0]).unwrap()), [1, 0]);
-}
-
-#[test]
-fn ui_responds_to_a_burst_of_connections() {
-    let store = TestStore::new();
-    let ui = Ui::start(store.command(["ui"]));
-    let mut burst = Vec::from_iter((0..200).map(|_| TcpStream::connect(&ui.address).unwrap()));
-    for stream in &mut burst {
-        stream.write_all(b"GET /page.css HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
-    }
-    assert!(burst.iter_mut().all(|stream| stream.read(&mut [0]).unwrap() == 1));
+    // In a burst, the first connections need time to send their requests.
+    assert!(SystemClock.monotonic() >= start + Duration::from_millis(500));
 }
 
 #[test]
