@@ -92,7 +92,7 @@ fn invalid_requests_are_rejected_and_stop_no_replica() {
     for (request, expected) in [
         (put(0, json!([1, 2, 3])), "have 2 numbers, not 3"),
         (put(0, json!([])), "1 to 4096 finite numbers"),
-        (put(0, json!([1e300, 0])), "finite numbers"),
+        (put(0, json!([1e300, 0])), "out of range"),
         (json!({ "search": { "collection": "c", "vector": [1], "k": 1, "read": "strong" } }), "length"),
         (json!({ "get": { "collection": "c", "id": 0, "read": { "after": { "9": 1 } } } }), "does not exist"),
         (json!({ "putt": {} }), "not valid"),
