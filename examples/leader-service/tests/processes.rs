@@ -71,15 +71,15 @@ async fn standby_takes_over_after_a_kill_a_pause_and_a_stop() {
 
     let mut third = Process::start(&minio).await;
     second.signal("STOP").await;
-    third.put_until("before-stop", StatusCode::OK).await;
+    third.put_until("before-term", StatusCode::OK).await;
     second.signal("CONT").await;
     assert_ne!(second.put("refused").await, StatusCode::OK);
     second.put_until("refused", StatusCode::SERVICE_UNAVAILABLE).await;
 
     third.signal("TERM").await;
     assert!(third.child.wait().await.unwrap().success());
-    second.put_until("after-stop", StatusCode::OK).await;
-    for key in ["before-kill", "before-pause", "before-stop", "after-stop"] {
+    second.put_until("after-term", StatusCode::OK).await;
+    for key in ["before-kill", "before-pause", "before-term", "after-term"] {
         assert_eq!(second.get(key).await, key);
     }
     assert_eq!(second.get("refused").await, "the key does not exist\n");
