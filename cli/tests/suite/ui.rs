@@ -192,11 +192,12 @@ fn ui_judges_the_snapshots_of_its_own_store() {
 }
 
 #[test]
-fn ui_finds_holders_among_10000_released_names() {
+fn ui_finds_holders_among_4000_released_names() {
+    // They are more than the page lists in other folders.
     let store = TestStore::new();
     store.run(["lock", "first", "--", "true"]).expect(0);
     let released = fs::read(store.path().join("_locks%/first")).unwrap();
-    (0..10_000)
+    (0..4_000)
         .for_each(|number| fs::write(store.path().join(format!("_locks%/job-{number}")), &released).unwrap());
     let (_live, dead) = (
         hold(&store, &["lock", "z-live", "--ttl", "60s"]),

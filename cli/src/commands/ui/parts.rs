@@ -6,10 +6,10 @@ pub(super) mod logs;
 
 use std::time::Duration;
 
-use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use leasehold::{BoxStream, ErrorKind, Result};
 use leasehold_operations::health::Section;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until};
 
 use super::records::{MAX_NAMES, RecordCache};
 use crate::exit::CliError;
@@ -27,6 +27,7 @@ async fn read_each<T>(
 ) -> Result<Vec<T>> {
     use ErrorKind::{Corrupt, InvalidInput, PermissionDenied};
 
+    let deadline = Instant::now() + MAX_READ_TIME;
     let mut names: Vec<String> = names.take(MAX_NAMES + 1).try_collect().await?;
     if let Some(name) = names.split_off(names.len().min(MAX_NAMES)).first() {
         let fact = format!("{}: the names from “{name}” on are not read", section.title);
@@ -36,16 +37,8 @@ async fn read_each<T>(
     }
     let (read, mut records, mut unread) = (&read, Vec::new(), names.len());
     let reads = stream::iter(&names).map(|name| async move { (name, read(name).await) });
-    let (mut reads, mut deadline) = (Box::pin(reads.buffered(MAX_CONCURRENT_READS)), None);
-    // The time starts after the cached records, or a busy machine would never get beyond them.
-    while let Some((name, result)) = match reads.next().now_or_never() {
-        Some(cached) if deadline.is_none_or(|deadline| Instant::now() < deadline) => cached,
-        Some(_) => None,
-        None => {
-            let deadline = *deadline.get_or_insert(Instant::now() + MAX_READ_TIME);
-            timeout_at(deadline, reads.next()).await.unwrap_or_default()
-        }
-    } {
+    let mut reads = Box::pin(reads.buffered(MAX_CONCURRENT_READS).take_until(sleep_until(deadline)));
+    while let Some((name, result)) = reads.next().await {
         unread -= 1;
         match result {
             Err(error) if matches!(error.kind(), Corrupt | InvalidInput | PermissionDenied) => {
