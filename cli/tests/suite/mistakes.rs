@@ -27,10 +27,10 @@ use world::{Server, World};
 const THREADS: usize = 6;
 
 /// Light effort runs one of this many cells. It shares no factor with the number of mistakes.
-const LIGHT_STEP: usize = 7;
+const LIGHT_STEP: usize = 17;
 
 /// The same on buckets, where each command takes longer.
-const LIGHT_STEP_ON_BUCKETS: usize = 17;
+const LIGHT_STEP_ON_BUCKETS: usize = 47;
 
 #[test]
 fn mistakes_with_directories_lose_no_value() {

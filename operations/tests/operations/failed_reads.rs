@@ -2,6 +2,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf};
 
+use leasehold_conformance::Effort;
 use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
 use walkdir::WalkDir;
 
@@ -89,7 +90,7 @@ fn assert_no_more_removed(create: fn() -> (Site, Place), has_removals: bool) {
         healthy[0] < before[0] && (healthy[1] < before[1]) == has_removals,
         "{before:?}, then {healthy:?}"
     );
-    for index in 0..count {
+    for index in (0..count).step_by(count / Effort::from_environment().rounds(count)) {
         let (site, store) = with_garbage(create());
         let Some(path) = paths(&site).into_iter().nth(index) else { break };
         while_unreadable(&path, || run_jobs(&store));

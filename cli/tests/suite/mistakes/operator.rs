@@ -85,8 +85,9 @@ const MISTAKES: [Step; 8] = [
 
 #[test]
 fn each_mistake_leaves_production_and_its_backup_working() {
-    for layout in Layout::ALL {
-        for mistake in MISTAKES {
+    let is_full = Effort::from_environment() == Effort::Full;
+    for (mistake, in_turn) in MISTAKES.into_iter().zip(Layout::ALL.into_iter().cycle()) {
+        for layout in if is_full { Layout::ALL.to_vec() } else { vec![in_turn] } {
             Operator::start(layout, 0).run([mistake, Step::Write, Step::Maintain, Step::BackUp]);
         }
     }

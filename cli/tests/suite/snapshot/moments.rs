@@ -12,6 +12,7 @@ use leasehold::{
     memory::Memory,
     snapshots::{Snapshot, SnapshotRepository},
 };
+use leasehold_conformance::Effort;
 use leasehold_operations::logs::addresses::opener;
 use leasehold_testkit::{
     etcd::{Cluster, call_json},
@@ -45,8 +46,9 @@ async fn saved_number(repository: &SnapshotRepository, snapshot: &Snapshot) -> S
     a.unwrap()
 }
 
-/// Creates `count` snapshots of `stack.toml` while a writer runs.
+/// Creates snapshots of `stack.toml` while a writer runs: with the full effort, `count` of them.
 async fn check_snapshots(workspace: Workspace, count: usize) {
+    let count = Effort::from_environment().rounds(count);
     let open = async |name: &str| leasehold::create(workspace.path(name).to_str().unwrap()).await.unwrap();
     let (store, is_done) = (open("stack.toml").await, Arc::new(AtomicBool::new(false)));
     fill(&store).await;

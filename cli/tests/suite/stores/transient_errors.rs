@@ -146,9 +146,8 @@ impl Site {
         self.run(command).expect(0);
         let (expected, requests) = (self.result(), self.proxy.requests());
         let (mut unknown, mut runs) = (BTreeSet::new(), 0);
-        // The test of the server is the same for each command.
-        let is_chosen = |it: &RecordedRequest| command == IMPORT || !it.path.contains("_leasehold/server/");
-        for (index, request) in requests.iter().enumerate().filter(|(_, it)| is_chosen(it)) {
+        let chosen = Vec::from_iter(requests.iter().enumerate().filter(|it| is_chosen(command, it.1, it.0)));
+        for &(index, request) in &chosen {
             // The order of concurrent requests varies, so only those of the same kind are counted.
             let mut kind = RequestMatcher::method(request.method.as_str());
             if request.method == "GET" {
@@ -175,8 +174,7 @@ impl Site {
                 }
             }
         }
-        let chosen = requests.iter().filter(|it| is_chosen(it)).count();
-        assert!(runs >= chosen, "{command}: {runs} failures of {chosen} requests");
+        assert!(runs >= chosen.len(), "{command}: {runs} failures of {} requests", chosen.len());
         println!("{command}: {} requests, {runs} runs", requests.len());
         Vec::from_iter(unknown)
     }
@@ -184,6 +182,16 @@ impl Site {
 
 fn is_list(request: &RecordedRequest) -> bool {
     request.query.as_ref().is_some_and(|query| query.contains("list-type"))
+}
+
+/// Returns whether the request number `index` is to fail. Light effort takes a fifth of the reads.
+fn is_chosen(command: &str, request: &RecordedRequest, index: usize) -> bool {
+    let is_sampled = Effort::from_environment() == Effort::Full || index.is_multiple_of(5);
+    // The test of the server is the same for each command.
+    match request.path.contains("_leasehold/server/") {
+        true => command == IMPORT && is_sampled,
+        false => !request.method.is_safe() || is_sampled,
+    }
 }
 
 /// Returns the faults for the request number `index`. With light effort, they take turns.
