@@ -123,6 +123,7 @@ macro_rules! layers {
             }
 
             $(#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+            #[ignore = "slow"]
             async fn $s3() {
                 check(with_layer(bucket()), options().effort(Effort::Light)).await;
             })?

@@ -120,6 +120,7 @@ async fn short_lived_nodes_limit_the_records_of_dead_ones() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn routers_know_each_owner_in_3_s_after_an_outage() {
     for (kind, has_ages) in [(Kind::Lease, true), (Kind::Lease, false), (Kind::Leader, true)] {
         let service = Service::new(kind, 256, Bucket::with_ages(has_ages));

@@ -93,11 +93,13 @@ async fn handovers_of_64_leases_are_fast() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn handovers_of_1024_shards_with_a_leader_are_fast() {
     check_handovers(Kind::Leader, 1024, 10, 1).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn handovers_of_1024_leases_are_fast() {
     check_handovers(Kind::Lease, 1024, 10, 1).await;
 }

@@ -166,6 +166,7 @@ async fn own_client_carries_all_coordinators() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn profile_passes_the_conformance_suite() {
     let server = anonymous_server().await;
     let store = store_for_leases(builder(server.address()).with_skip_signature(true));

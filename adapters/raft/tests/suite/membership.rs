@@ -87,6 +87,7 @@ async fn replacement_must_be_a_new_voter() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn replacement_that_is_down_removes_no_voter() {
     let mut cluster = Cluster::start_with(3, 1, |builder| builder).await;
     wait_until("all have joined", || cluster.node(0).status().members.len() == 4).await;

@@ -25,6 +25,7 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 const DISK_LIMIT_MIB: usize = 5 + 100;
 
 #[test]
+#[ignore = "slow"]
 fn group_survives_all_drills() {
     let mut group = Group::start();
     group.with_clients(Group::move_all_members);

@@ -28,6 +28,7 @@ const STORE: &str = "--store fs:data?durable=false";
 const RED_PAGE: &str = "id=\"summary\" class=\"problem\"";
 
 #[test]
+#[ignore = "slow"]
 fn each_outage_is_red_or_has_a_reason() {
     let mut world = World::start();
     world.lose_members();

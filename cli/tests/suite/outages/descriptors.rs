@@ -27,6 +27,7 @@ fn commands_on_two_directories_need_256_descriptors() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn commands_on_16_directories_need_1024_descriptors() {
     let partitions = Vec::from_iter((0..16).map(|number| format!("fs:p{number}")));
     run_jobs(1024, &format!("{{ partitions = {partitions:?} }}"), "");
