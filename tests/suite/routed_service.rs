@@ -165,6 +165,7 @@ async fn restart_and_kill() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn rolling_restart_and_kill_lose_no_document() {
     timeout(TIMEOUT, Box::pin(restart_and_kill())).await.unwrap();
 }

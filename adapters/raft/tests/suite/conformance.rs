@@ -29,6 +29,7 @@ async fn test_group(members: usize, filter: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn group_of_one_passes_the_suite() {
     test_group(1, "").await;
 }

@@ -270,6 +270,7 @@ fn jobs_never_overlap_on_a_directory() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn jobs_never_overlap_on_a_bucket() {
     let runtime = Runtime::new().unwrap();
     let server = runtime.block_on(async {

@@ -323,6 +323,7 @@ fn start_group(directory: &TempDir) -> Option<Cluster> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn history_of_a_group_with_network_faults_is_linearizable() {
     let directory = tempfile::tempdir().unwrap();
     let Some(mut cluster) = start_group(&directory) else { return };

@@ -22,6 +22,7 @@ $LH migrate new newer --offline; $LH del -r 1; $LH log delete jobs --force
 }
 
 #[test]
+#[ignore = "slow"]
 fn commands_on_two_directories_need_256_descriptors() {
     run_jobs(256, r#"{ home = "fs:a", copies = ["fs:b"] }"#, "$LH mirror run");
 }

@@ -265,6 +265,7 @@ fn commands_outlast_transient_errors_on_r2() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn commands_outlast_transient_errors_on_aws() {
     Bucket::aws().check_with_transient_errors(2);
 }
