@@ -184,9 +184,10 @@ fn is_list(request: &RecordedRequest) -> bool {
     request.query.as_ref().is_some_and(|query| query.contains("list-type"))
 }
 
-/// Returns whether the request number `index` is to fail. Light effort takes a fifth of the reads.
+/// Returns whether the request number `index` is to fail. Light effort takes every seventh read:
+/// that shares no factor with the number of faults, so they still take turns.
 fn is_chosen(command: &str, request: &RecordedRequest, index: usize) -> bool {
-    let is_sampled = Effort::from_environment() == Effort::Full || index.is_multiple_of(5);
+    let is_sampled = Effort::from_environment() == Effort::Full || index.is_multiple_of(7);
     // The test of the server is the same for each command.
     match request.path.contains("_leasehold/server/") {
         true => command == IMPORT && is_sampled,
