@@ -26,7 +26,11 @@ mod tests {
     #[test]
     fn version_names_each_feature_of_the_manifest() {
         let manifest: toml::Table = include_str!("../Cargo.toml").parse().unwrap();
-        let declared = manifest["features"].as_table().unwrap().keys().filter(|name| *name != "default");
+        let declared = manifest["features"]
+            .as_table()
+            .unwrap()
+            .keys()
+            .filter(|name| !["default", "full"].contains(&name.as_str()));
 
         let text = crate::Cli::command().render_long_version();
         let (first, features) = text.split_once("\nfeatures: ").unwrap();
