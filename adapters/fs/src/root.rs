@@ -70,7 +70,8 @@ impl Root {
         let existed = directory.is_ok();
         if create && matches!(directory, Err(Errno::NOENT)) {
             match fs::mkdirat(CWD, path, permissions::mode_of_new_root(path)) {
-                Ok(()) | Err(Errno::EXIST) => {}
+                // If the directory is still missing, the error below names its parent.
+                Ok(()) | Err(Errno::EXIST | Errno::ACCESS) => {}
                 Err(Errno::NOENT) => {
                     return Err(Error::invalid_input(
                         "its parent directory does not exist; create that first",
