@@ -84,17 +84,19 @@ impl StoreCheck {
     }
 
     /// Checks `store` like [`check_store`], but also succeeds if the caller may only read it.
-    pub(crate) async fn for_reads(store: &Store) -> Result<Self> {
-        let check = Self::default();
-        match check.for_writes(store).await {
-            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-                let clock = &*store.environment().clock;
-                let read = read_with_timeout(clock, CALL_WITHIN, Box::pin(store.head(RESULT_KEY)));
-                read.await.map_err(|_| error)?;
+    pub(crate) fn for_reads(store: &Store) -> BoxFuture<'_, Result<Self>> {
+        Box::pin(async move {
+            let check = Self::default();
+            match check.for_writes(store).await {
+                Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+                    let clock = &*store.environment().clock;
+                    let read = read_with_timeout(clock, CALL_WITHIN, Box::pin(store.head(RESULT_KEY)));
+                    read.await.map_err(|_| error)?;
+                }
+                result => result?,
             }
-            result => result?,
-        }
-        Ok(check)
+            Ok(check)
+        })
     }
 
     pub(crate) fn has_passed(&self) -> bool {

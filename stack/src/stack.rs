@@ -27,7 +27,7 @@ use std::{
 };
 
 use leasehold_composites::{MirrorStore, PartitionedStore, TieredStore};
-use leasehold_core::{Capabilities, Capability, Error, Result, Store, store_url::StoreUrl};
+use leasehold_core::{BoxFuture, Capabilities, Capability, Error, Result, Store, store_url::StoreUrl};
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -429,15 +429,17 @@ impl Stack {
         self.open_with(IfMissing::Create).await
     }
 
-    pub(crate) async fn open_with(&self, if_missing: IfMissing) -> Result<OpenStack> {
-        let opened = self.build().await?.open_alone(if_missing).await;
-        let mut opened = opened.map_err(|error| self.advise_creation(error))?;
-        if if_missing == IfMissing::Create && !self.is_read_only() {
-            Box::pin(record_layers(&opened, false)).await?;
-        }
-        // A layer could otherwise acknowledge a write before the store refuses it.
-        opened.store = self.restrict(opened.store);
-        Ok(opened)
+    pub(crate) fn open_with(&self, if_missing: IfMissing) -> BoxFuture<'_, Result<OpenStack>> {
+        Box::pin(async move {
+            let opened = self.build().await?.open_alone(if_missing).await;
+            let mut opened = opened.map_err(|error| self.advise_creation(error))?;
+            if if_missing == IfMissing::Create && !self.is_read_only() {
+                Box::pin(record_layers(&opened, false)).await?;
+            }
+            // A layer could otherwise acknowledge a write before the store refuses it.
+            opened.store = self.restrict(opened.store);
+            Ok(opened)
+        })
     }
 
     fn advise_creation(&self, error: Error) -> Error {

@@ -4,6 +4,8 @@ mod atomic_guard;
 #[cfg(any(feature = "s3-base", feature = "r2-base", feature = "gcs-base", feature = "azure-base"))]
 pub(crate) mod bucket;
 mod checks;
+#[cfg(test)]
+mod cloud_tests;
 #[cfg(feature = "etcd")]
 mod etcd;
 mod frame_guard;
@@ -26,7 +28,7 @@ mod servers;
 
 use std::{collections::BTreeMap, fmt};
 
-use leasehold_core::{Error, ErrorKind, Result, Store, safety::Refusal, store_url::StoreUrl};
+use leasehold_core::{BoxFuture, Error, ErrorKind, Result, Store, safety::Refusal, store_url::StoreUrl};
 use leasehold_memory::Memory;
 
 pub(crate) use frame_guard::{FrameGuard, OwnLayers};
@@ -215,22 +217,24 @@ impl fmt::Debug for Variables {
 }
 
 #[cfg(feature = "stack")]
-async fn open_with(url: &str, if_missing: IfMissing) -> Result<Store> {
-    Ok(crate::Stack::from_url(url)?.open_with(if_missing).await?.store)
+fn open_with(url: &str, if_missing: IfMissing) -> BoxFuture<'_, Result<Store>> {
+    Box::pin(async move { Ok(crate::Stack::from_url(url)?.open_with(if_missing).await?.store) })
 }
 
 #[cfg(not(feature = "stack"))]
-async fn open_with(url: &str, if_missing: IfMissing) -> Result<Store> {
-    mistaken_path::check_path(url, "")?;
-    if StoreUrl(url).scheme().is_none() && url.ends_with(".toml") {
-        return Err(Error::invalid_input(
-            "this build cannot read stack files; build leasehold with the feature \"stack\"",
-        ));
-    }
-    let store = open_url(url, if_missing, &Variables::default()).await;
-    let store = store.map_err(|error| advise_creation(error, url))?;
-    let frames = FrameGuard::new(&store, None, OwnLayers::default(), true);
-    Ok(RoleChecks::new(false, frames.clone()).add_to(frames.guarded()))
+fn open_with(url: &str, if_missing: IfMissing) -> BoxFuture<'_, Result<Store>> {
+    Box::pin(async move {
+        mistaken_path::check_path(url, "")?;
+        if StoreUrl(url).scheme().is_none() && url.ends_with(".toml") {
+            return Err(Error::invalid_input(
+                "this build cannot read stack files; build leasehold with the feature \"stack\"",
+            ));
+        }
+        let store = open_url(url, if_missing, &Variables::default()).await;
+        let store = store.map_err(|error| advise_creation(error, url))?;
+        let frames = FrameGuard::new(&store, None, OwnLayers::default(), true);
+        Ok(RoleChecks::new(false, frames.clone()).add_to(frames.guarded()))
+    })
 }
 
 /// Opens a store without layers.

@@ -14,7 +14,8 @@ use std::{
 };
 
 use leasehold_core::{
-    Capability, Error, Key, KeyPattern, PatternMap, Prefix, Result, StorageAdapter, Store, safety::Role,
+    BoxFuture, Capability, Error, Key, KeyPattern, PatternMap, Prefix, Result, StorageAdapter, Store,
+    safety::Role,
 };
 
 use crate::{
@@ -224,22 +225,24 @@ impl Geo {
     ///
     /// # Cost
     /// One read for each store.
-    pub async fn open(self) -> Result<MirrorStore> {
-        // A wrong name must be refused before the settings are stored.
-        self.index(&self.region)?;
-        self.parts.keys().try_for_each(|region| self.index(region).map(drop))?;
-        self.missing_reads()?;
-        let (members, settings, patterns) = self.layout()?;
-        let is_hidden = |index: usize, key: &Key| {
-            // The index after the last region is that of multi-primary keys.
-            ![index, members.len()].contains(patterns.get(key).unwrap_or(&0))
-        };
-        let now = |member: &Member<'_>| member.store.environment().clock.boottime();
-        let started: Vec<_> = members.iter().map(now).collect();
-        let (reserved, stores) =
-            agree_on_replicas(&members, &settings, &is_hidden, &|_| Some(self.read_timeout)).await?;
-        let guard = |(store, started)| PatternGuard::wrap(store, self.anywhere.clone(), started);
-        self.combine(&stores.into_iter().zip(started).map(guard).collect::<Vec<_>>(), reserved)
+    pub fn open(self) -> BoxFuture<'static, Result<MirrorStore>> {
+        Box::pin(async move {
+            // A wrong name must be refused before the settings are stored.
+            self.index(&self.region)?;
+            self.parts.keys().try_for_each(|region| self.index(region).map(drop))?;
+            self.missing_reads()?;
+            let (members, settings, patterns) = self.layout()?;
+            let is_hidden = |index: usize, key: &Key| {
+                // The index after the last region is that of multi-primary keys.
+                ![index, members.len()].contains(patterns.get(key).unwrap_or(&0))
+            };
+            let now = |member: &Member<'_>| member.store.environment().clock.boottime();
+            let started: Vec<_> = members.iter().map(now).collect();
+            let (reserved, stores) =
+                agree_on_replicas(&members, &settings, &is_hidden, &|_| Some(self.read_timeout)).await?;
+            let guard = |(store, started)| PatternGuard::wrap(store, self.anywhere.clone(), started);
+            self.combine(&stores.into_iter().zip(started).map(guard).collect::<Vec<_>>(), reserved)
+        })
     }
 
     /// Checks that the `lost` regions can be restored from the others, and counts their values.

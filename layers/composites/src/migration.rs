@@ -14,7 +14,7 @@ mod verify;
 use std::{sync::Arc, time::Duration};
 
 use leasehold_core::{
-    Capability, Error, Result, Store,
+    BoxFuture, Capability, Error, Result, Store,
     safety::{Role, check_outlasts},
 };
 use parking_lot::Mutex;
@@ -161,31 +161,34 @@ impl Migration {
     ///
     /// # Cost
     /// Four reads of the new store, and three of the old one. The first call takes about twenty.
-    pub async fn open(self) -> Result<MigratingStore> {
-        self.check_capabilities()?;
-        let Self { old, new, end } = self;
-        let mut records = Records::read(&old, &new).await;
-        if !matches!(records, Ok(Some(_))) {
-            records =
-                Box::pin(Records::without_old(&old, &new)).await.map_or(records, |ended| Ok(Some(ended)));
-        }
-        let stores = match records? {
-            Some(records) if records.has_ended() || (end.is_offline && records.offline().is_some()) => {
-                Stores::new(&old, &new, records.reserved_keys(), records.new)
+    pub fn open(self) -> BoxFuture<'static, Result<MigratingStore>> {
+        Box::pin(async move {
+            self.check_capabilities()?;
+            let Self { old, new, end } = self;
+            let mut records = Records::read(&old, &new).await;
+            if !matches!(records, Ok(Some(_))) {
+                records =
+                    Box::pin(Records::without_old(&old, &new)).await.map_or(records, |ended| Ok(Some(ended)));
             }
-            Some(records) => {
-                // From now on, the new store can have writes that the old one lacks.
-                if let Some(record) = records.offline() {
-                    record.set_role(Role::Old).await?;
+            let stores = match records? {
+                Some(records) if records.has_ended() || (end.is_offline && records.offline().is_some()) => {
+                    Stores::new(&old, &new, records.reserved_keys(), records.new)
                 }
-                let (reserved, [old, new]) = records::join(&old, &new).await?;
-                Stores::new(&old, &new, reserved, records.new)
-            }
-            None => start(&old, &new, end.is_offline).await?,
-        };
-        let stores = Arc::new(stores);
-        let store = Store::new(MigrationAdapter(stores.clone())).with_environment(new.environment().clone());
-        Ok(MigratingStore { store, stores, end, progress: Progress::default() })
+                Some(records) => {
+                    // From now on, the new store can have writes that the old one lacks.
+                    if let Some(record) = records.offline() {
+                        record.set_role(Role::Old).await?;
+                    }
+                    let (reserved, [old, new]) = records::join(&old, &new).await?;
+                    Stores::new(&old, &new, reserved, records.new)
+                }
+                None => start(&old, &new, end.is_offline).await?,
+            };
+            let stores = Arc::new(stores);
+            let store =
+                Store::new(MigrationAdapter(stores.clone())).with_environment(new.environment().clone());
+            Ok(MigratingStore { store, stores, end, progress: Progress::default() })
+        })
     }
 
     /// Returns `true` if the migration has ended, and its old store was emptied or created again.

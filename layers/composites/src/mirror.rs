@@ -14,7 +14,7 @@ mod trash;
 use std::{sync::Arc, time::Duration};
 
 use leasehold_core::{
-    Capability, Error, Result, Store,
+    BoxFuture, Capability, Error, Result, Store,
     safety::{Kind, Role},
 };
 
@@ -233,26 +233,28 @@ impl Mirror {
     ///
     /// # Cost
     /// One read for each store.
-    pub async fn open(self) -> Result<MirrorStore> {
-        let timeout = |index| (index > 0 || self.failover_reads).then_some(self.read_timeout);
-        let (reserved, stores) =
-            agree_on_replicas(&self.members()?, SETTINGS, &|index, _| index > 0, &timeout).await?;
-        let (mut scope, quorum) = (self.scope(reserved), self.quorum.unwrap_or(self.replicas.len()));
-        if (1..self.replicas.len()).contains(&quorum) {
-            scope.peers = stores[1..].to_vec();
-        }
-        let Self { primary, failover_reads, read_timeout, .. } = self;
-        let settings = MirrorSettings {
-            quorum,
-            reads: failover_reads.then_some(ReadSettings { nearest: None, timeout: read_timeout }),
-        };
-        let (adapter, replicas) =
-            connect(&stores[0], &stores[1..].iter().collect::<Vec<_>>(), scope, settings);
-        Ok(MirrorStore::new(
-            Store::new(adapter).with_environment(primary.environment().clone()),
-            replicas,
-            None,
-        ))
+    pub fn open(self) -> BoxFuture<'static, Result<MirrorStore>> {
+        Box::pin(async move {
+            let timeout = |index| (index > 0 || self.failover_reads).then_some(self.read_timeout);
+            let (reserved, stores) =
+                agree_on_replicas(&self.members()?, SETTINGS, &|index, _| index > 0, &timeout).await?;
+            let (mut scope, quorum) = (self.scope(reserved), self.quorum.unwrap_or(self.replicas.len()));
+            if (1..self.replicas.len()).contains(&quorum) {
+                scope.peers = stores[1..].to_vec();
+            }
+            let Self { primary, failover_reads, read_timeout, .. } = self;
+            let settings = MirrorSettings {
+                quorum,
+                reads: failover_reads.then_some(ReadSettings { nearest: None, timeout: read_timeout }),
+            };
+            let (adapter, replicas) =
+                connect(&stores[0], &stores[1..].iter().collect::<Vec<_>>(), scope, settings);
+            Ok(MirrorStore::new(
+                Store::new(adapter).with_environment(primary.environment().clone()),
+                replicas,
+                None,
+            ))
+        })
     }
 
     /// Returns all keys of callers.

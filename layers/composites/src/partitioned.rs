@@ -16,7 +16,7 @@ mod wait;
 use std::{sync::Arc, time::Duration};
 
 use leasehold_core::{
-    Capability, Error, Json, Key, Precondition, Result, Store,
+    BoxFuture, Capability, Error, Json, Key, Precondition, Result, Store,
     safety::{Role, check_outlasts},
 };
 use parking_lot::Mutex;
@@ -157,55 +157,58 @@ impl Partitioned {
     ///
     /// # Cost
     /// Two reads for each store.
-    pub async fn open(self) -> Result<PartitionedStore> {
-        let Self { stores, segments, lease, min_wait } = self;
-        for store in &stores {
-            for capability in [
-                Capability::Linearizable,
-                Capability::ConditionalPut,
-                Capability::Attributes,
-                Capability::ExactListSizes,
-            ] {
-                store.require(capability)?;
+    pub fn open(self) -> BoxFuture<'static, Result<PartitionedStore>> {
+        Box::pin(async move {
+            let Self { stores, segments, lease, min_wait } = self;
+            for store in &stores {
+                for capability in [
+                    Capability::Linearizable,
+                    Capability::ConditionalPut,
+                    Capability::Attributes,
+                    Capability::ExactListSizes,
+                ] {
+                    store.require(capability)?;
+                }
             }
-        }
-        // Partitions can move in both directions.
-        for pair in stores.windows(2) {
-            check_outlasts(&pair[0], &pair[1]).and(check_outlasts(&pair[1], &pair[0]))?;
-        }
-        let is_used = used_stores(&stores).await?;
-        let mut members = Vec::new();
-        for (index, store) in stores.iter().enumerate() {
-            let can_join = is_used.get(index) != Some(&true);
-            members.push(Member { role: Role::Store(index + 1), store, can_join });
-        }
-        for member in members.iter().skip(1).filter(|member| member.can_join) {
-            let has_keys = match has_unrelated_keys(member.store).await {
-                // The store is checked at its first use.
-                Err(error) if error.is_retryable() && !is_used.is_empty() => false,
-                result => result?,
-            };
-            if has_keys {
-                let message = "the store has keys already, which would become invisible; use it as the first \
+            // Partitions can move in both directions.
+            for pair in stores.windows(2) {
+                check_outlasts(&pair[0], &pair[1]).and(check_outlasts(&pair[1], &pair[0]))?;
+            }
+            let is_used = used_stores(&stores).await?;
+            let mut members = Vec::new();
+            for (index, store) in stores.iter().enumerate() {
+                let can_join = is_used.get(index) != Some(&true);
+                members.push(Member { role: Role::Store(index + 1), store, can_join });
+            }
+            for member in members.iter().skip(1).filter(|member| member.can_join) {
+                let has_keys = match has_unrelated_keys(member.store).await {
+                    // The store is checked at its first use.
+                    Err(error) if error.is_retryable() && !is_used.is_empty() => false,
+                    result => result?,
+                };
+                if has_keys {
+                    let message = "the store has keys already, which would become invisible; use it as the first \
                                store, or use an empty one";
-                return Err(Error::invalid_input(message).with_store(member.store));
+                    return Err(Error::invalid_input(message).with_store(member.store));
+                }
             }
-        }
-        let settings = match segments {
-            None => "partitions".to_owned(),
-            Some(segments) => format!("partitions by {segments} segments"),
-        };
-        let (reserved, stores) = agree_without_hiding(&members, &settings, &|_, _| false).await?;
-        let key = Key::new(format!("{}{TABLE_RECORD}", reserved.folder()))?;
-        if stores[0].head(&key).await?.is_none() {
-            create_table(&stores, &key, segments, lease).await?;
-        }
-        let attributes = ReservedAttributes::new(&reserved);
-        let environment = stores[0].environment().clone();
-        let tables = Arc::new(TableReader::open(stores, key, attributes.clone()).await?);
-        let adapter = PartitionedAdapter { tables: tables.clone(), reserved: reserved.clone(), attributes };
-        let store = Store::new(adapter).with_environment(environment);
-        Ok(PartitionedStore { store, tables, reserved, min_wait, progress: Progress::default() })
+            let settings = match segments {
+                None => "partitions".to_owned(),
+                Some(segments) => format!("partitions by {segments} segments"),
+            };
+            let (reserved, stores) = agree_without_hiding(&members, &settings, &|_, _| false).await?;
+            let key = Key::new(format!("{}{TABLE_RECORD}", reserved.folder()))?;
+            if stores[0].head(&key).await?.is_none() {
+                create_table(&stores, &key, segments, lease).await?;
+            }
+            let attributes = ReservedAttributes::new(&reserved);
+            let environment = stores[0].environment().clone();
+            let tables = Arc::new(TableReader::open(stores, key, attributes.clone()).await?);
+            let adapter =
+                PartitionedAdapter { tables: tables.clone(), reserved: reserved.clone(), attributes };
+            let store = Store::new(adapter).with_environment(environment);
+            Ok(PartitionedStore { store, tables, reserved, min_wait, progress: Progress::default() })
+        })
     }
 }
 

@@ -11,7 +11,7 @@ mod tests;
 
 use std::{fmt::Write, sync::Arc};
 
-use leasehold_core::{Key, KeyPattern, PatternMap, Result, Store, safety::Role};
+use leasehold_core::{BoxFuture, Key, KeyPattern, PatternMap, Result, Store, safety::Role};
 
 use crate::agreement::{Member, agree_without_hiding};
 pub(crate) use adapter::RouteAdapter;
@@ -110,14 +110,16 @@ impl Route {
     ///
     /// # Cost
     /// One read for each store.
-    pub async fn open(self) -> Result<Store> {
-        let is_hidden = |index: usize, key: &Key| self.index(key) != index;
-        let (reserved, stores) =
-            agree_without_hiding(&members(&self.stores), &self.settings(), &is_hidden).await?;
-        let environment = self.stores[0].environment().clone();
-        let stores = stores.iter().map(|store| store.adapter().clone()).collect();
-        let adapter = RouteAdapter::new(stores, self.patterns, reserved);
-        Ok(Store::new(adapter).with_environment(environment))
+    pub fn open(self) -> BoxFuture<'static, Result<Store>> {
+        Box::pin(async move {
+            let is_hidden = |index: usize, key: &Key| self.index(key) != index;
+            let (reserved, stores) =
+                agree_without_hiding(&members(&self.stores), &self.settings(), &is_hidden).await?;
+            let environment = self.stores[0].environment().clone();
+            let stores = stores.iter().map(|store| store.adapter().clone()).collect();
+            let adapter = RouteAdapter::new(stores, self.patterns, reserved);
+            Ok(Store::new(adapter).with_environment(environment))
+        })
     }
 
     /// Returns the index of the store that has `key`.

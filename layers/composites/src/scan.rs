@@ -2,26 +2,34 @@
 
 use std::{future::ready, sync::Arc};
 
-use futures_util::{Stream, TryFutureExt, TryStreamExt};
+use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt, TryStreamExt};
 pub(crate) use leasehold_core::job::MAX_CONCURRENT_KEYS;
-use leasehold_core::{Entry, Result, job::Memory, safety::Refusal};
+use leasehold_core::{BoxFuture, BoxStream, Entry, Result, job::Memory, safety::Refusal};
 use parking_lot::Mutex;
 
 /// Calls `visit` for several keys at a time, until the first error of the list or of a call.
 ///
 /// A key that the server refuses fails the scan only at its end.
-pub(crate) fn visit_all<T, F: Future<Output = Result<()>>>(
-    keys: impl Stream<Item = Result<T>>,
-    visit: impl FnMut(T) -> F,
-) -> impl Future<Output = Result<()>> {
+pub(crate) fn visit_all<'a, T: Send + 'a, F: Future<Output = Result<()>> + Send + 'a>(
+    keys: impl Stream<Item = Result<T>> + Send + 'a,
+    visit: impl FnMut(T) -> F + Send + 'a,
+) -> BoxFuture<'a, Result<()>> {
     visit_at_a_time(MAX_CONCURRENT_KEYS, keys, visit)
 }
 
 /// Works like [`visit_all`], with `limit` keys at a time.
-pub(crate) async fn visit_at_a_time<T, F: Future<Output = Result<()>>>(
+pub(crate) fn visit_at_a_time<'a, T: Send + 'a, F: Future<Output = Result<()>> + Send + 'a>(
     limit: usize,
-    keys: impl Stream<Item = Result<T>>,
-    mut visit: impl FnMut(T) -> F,
+    keys: impl Stream<Item = Result<T>> + Send + 'a,
+    mut visit: impl FnMut(T) -> F + Send + 'a,
+) -> BoxFuture<'a, Result<()>> {
+    Box::pin(run_visits(limit, keys.map_ok(move |key| visit(key).boxed()).boxed()))
+}
+
+/// Has no type parameters, so that the loop is compiled once for all scans.
+async fn run_visits<'a>(
+    limit: usize,
+    visits: BoxStream<'a, Result<BoxFuture<'a, Result<()>>>>,
 ) -> Result<()> {
     let refused = Mutex::new(Ok(()));
     let defer = |error| match Refusal::of(&error) {
@@ -33,21 +41,21 @@ pub(crate) async fn visit_at_a_time<T, F: Future<Output = Result<()>>>(
         }
         _ => ready(Err(error)),
     };
-    keys.try_for_each_concurrent(limit, |key| visit(key).or_else(defer)).await?;
+    visits.try_for_each_concurrent(limit, |visit| visit.or_else(defer)).await?;
     refused.into_inner()
 }
 
 /// Works like [`visit_all`] for a `copy` that reads each listed value, which must fit into memory.
-pub(crate) async fn copy_all<F: Future<Output = Result<()>>>(
-    entries: impl Stream<Item = Result<Entry>>,
-    copy: impl Fn(Entry) -> F,
+pub(crate) async fn copy_all<F: Future<Output = Result<()>> + Send>(
+    entries: impl Stream<Item = Result<Entry>> + Send,
+    copy: impl Fn(Entry) -> F + Sync,
 ) -> Result<()> {
     let (memory, copy) = (&Memory::default(), &copy);
     let reserved = |entry: Entry| async move {
         let _memory = memory.reserve(entry.metadata.size).await;
         copy(entry).await
     };
-    Box::pin(visit_all(entries, reserved)).await
+    visit_all(entries, reserved).await
 }
 
 /// The counters of the last scan that was started. Clones share them.

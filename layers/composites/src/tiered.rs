@@ -25,7 +25,7 @@ mod write;
 use std::{num::NonZeroU64, sync::Arc, time::Duration};
 
 use leasehold_core::{
-    Capability, Result, Store,
+    BoxFuture, Capability, Result, Store,
     safety::{Kind, Refusal, Role, check_outlasts},
 };
 
@@ -208,18 +208,20 @@ impl Tiered {
     ///
     /// # Cost
     /// One read for each store.
-    pub async fn open(self) -> Result<TieredStore> {
-        self.require_capabilities()?;
-        let (reserved, stores) =
-            agree_without_hiding(&self.members(), SETTINGS, &|index, _| index == 1).await?;
-        if reserved.is_new {
-            // A recovery looks there for a hot store that is alive. Each run records it, too.
-            _ = Box::pin(self.gates().record_hot_name()).await;
-        }
-        let tiers = Tiers::new(stores[0].clone(), stores[1].clone(), reserved, self.policy);
-        let tiers = Arc::new(Tiers { hot_parts: self.hot_parts, ..tiers });
-        let store = Store::new(TieredAdapter(tiers.clone())).with_environment(tiers.environment.clone());
-        Ok(TieredStore { store, tiers, log: Progress::default() })
+    pub fn open(self) -> BoxFuture<'static, Result<TieredStore>> {
+        Box::pin(async move {
+            self.require_capabilities()?;
+            let (reserved, stores) =
+                agree_without_hiding(&self.members(), SETTINGS, &|index, _| index == 1).await?;
+            if reserved.is_new {
+                // A recovery looks there for a hot store that is alive. Each run records it, too.
+                _ = Box::pin(self.gates().record_hot_name()).await;
+            }
+            let tiers = Tiers::new(stores[0].clone(), stores[1].clone(), reserved, self.policy);
+            let tiers = Arc::new(Tiers { hot_parts: self.hot_parts, ..tiers });
+            let store = Store::new(TieredAdapter(tiers.clone())).with_environment(tiers.environment.clone());
+            Ok(TieredStore { store, tiers, log: Progress::default() })
+        })
     }
 
     fn require_capabilities(&self) -> Result<()> {
@@ -287,14 +289,16 @@ impl TieredStore {
     ///
     /// # Errors
     /// The errors of [`run`](Self::run).
-    pub async fn run_with(&self, options: TierPassOptions) -> Result<TierPass> {
-        let log = self.log.start();
-        Box::pin(TierRun::new(&self.tiers, &log, options).run()).await?;
-        if self.tiers.promotion.is_none() && !options.is_dry_run {
-            self.tiers.promoted.clear().await?;
-        }
-        let (stats, problems) = (*log.stats.lock(), log.problems.lock().clone());
-        Ok(TierPass { ended: self.tiers.environment.clock.wall(), stats, problems })
+    pub fn run_with(&self, options: TierPassOptions) -> BoxFuture<'_, Result<TierPass>> {
+        Box::pin(async move {
+            let log = self.log.start();
+            Box::pin(TierRun::new(&self.tiers, &log, options).run()).await?;
+            if self.tiers.promotion.is_none() && !options.is_dry_run {
+                self.tiers.promoted.clear().await?;
+            }
+            let (stats, problems) = (*log.stats.lock(), log.problems.lock().clone());
+            Ok(TierPass { ended: self.tiers.environment.clock.wall(), stats, problems })
+        })
     }
 
     /// Checks that the hot store has not gone back in time. Writes nothing.

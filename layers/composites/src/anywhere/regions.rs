@@ -96,10 +96,10 @@ impl Regions {
     /// # Errors
     /// The first error of `visit`. If a region cannot be listed, the others are visited without it,
     /// and its error is returned at the end.
-    pub(crate) async fn visit<F: Future<Output = Result<()>>>(
+    pub(crate) async fn visit<F: Future<Output = Result<()>> + Send>(
         &self,
         is_wanted: &(dyn Fn(&Key) -> bool + Sync),
-        visit: impl Fn(Replicas) -> F,
+        visit: impl Fn(Replicas) -> F + Sync,
     ) -> Result<()> {
         let failures = Arc::new(Mutex::new(BTreeMap::new()));
         let mut lists = Vec::new();

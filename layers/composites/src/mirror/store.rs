@@ -7,7 +7,7 @@ use futures_util::{
     stream::{self, StreamExt},
 };
 use leasehold_core::{
-    BoxStream, Error, Key, Prefix, Result, Store, Version,
+    BoxFuture, BoxStream, Error, Key, Prefix, Result, Store, Version,
     safety::{Gate, Refusal},
 };
 use parking_lot::Mutex;
@@ -90,25 +90,29 @@ impl MirrorStore {
     ///
     /// # Errors
     /// Those of [`run`](MirrorStore::run).
-    pub async fn run_with(&self, options: MirrorOptions) -> Result<MirrorStats> {
-        let counters = self.counters.start();
-        if options.accepts_older_primary {
-            // Concurrent syncs would undo each other's adoption. They report its errors.
-            for replica in self.replicas.iter() {
-                _ = Box::pin(replica.link.adopt_backup(options.gate.dry_run)).await;
+    pub fn run_with(&self, options: MirrorOptions) -> BoxFuture<'_, Result<MirrorStats>> {
+        Box::pin(async move {
+            let counters = self.counters.start();
+            if options.accepts_older_primary {
+                // Concurrent syncs would undo each other's adoption. They report its errors.
+                for replica in self.replicas.iter() {
+                    _ = Box::pin(replica.link.adopt_backup(options.gate.dry_run)).await;
+                }
             }
-        }
-        let merged = match &self.anywhere {
-            Some(anywhere) => Box::pin(anywhere.regions().run_sync(options.gate.dry_run, &counters)).await,
-            None => Ok(()),
-        };
-        let unmerged = counters.lock().failed + u64::from(merged.is_err());
-        let syncs = self
-            .replicas
-            .iter()
-            .map(|replica| replica.clone().run_sync(options, unmerged, self.replicas.len(), &counters));
-        join_all(syncs).await.into_iter().chain([merged]).collect::<Result<()>>()?;
-        Ok(*counters.lock())
+            let merged = match &self.anywhere {
+                Some(anywhere) => {
+                    Box::pin(anywhere.regions().run_sync(options.gate.dry_run, &counters)).await
+                }
+                None => Ok(()),
+            };
+            let unmerged = counters.lock().failed + u64::from(merged.is_err());
+            let syncs = self
+                .replicas
+                .iter()
+                .map(|replica| replica.clone().run_sync(options, unmerged, self.replicas.len(), &counters));
+            join_all(syncs).await.into_iter().chain([merged]).collect::<Result<()>>()?;
+            Ok(*counters.lock())
+        })
     }
 
     /// Works like [`run`](MirrorStore::run), but only merges the multi-primary keys.

@@ -130,9 +130,9 @@ impl<'a> TierRun<'a> {
     }
 
     /// Calls `step` for each key of a caller in the hot store, and counts its errors.
-    async fn for_each_hot_key<F: Future<Output = Result<()>>>(
+    async fn for_each_hot_key<F: Future<Output = Result<()>> + Send>(
         &self,
-        step: impl Fn(Entry) -> F,
+        step: impl Fn(Entry) -> F + Sync,
     ) -> Result<()> {
         let visit = async |entry: Entry| match self.tiers.reserved.hides(&entry.key, &Prefix::default()) {
             true => Ok(()),

@@ -67,10 +67,10 @@ impl Replica {
 ///
 /// The keys that the primary lacks are last. Only the others can show that the primary has gone
 /// back in time. Manifests follow the other values, or both would copy the same content.
-pub(crate) async fn visit_pairs<F: Future<Output = Result<()>>>(
+pub(crate) async fn visit_pairs<F: Future<Output = Result<()>> + Send>(
     limit: usize,
     pairs: Vec<Pair>,
-    visit: impl Fn(Pair) -> F,
+    visit: impl Fn(Pair) -> F + Sync,
 ) -> Result<()> {
     let (in_primary, others): (Vec<_>, Vec<_>) = pairs.into_iter().partition(|pair| pair.primary.is_some());
     let is_manifest = |pair: &Pair| matches!(Order::of(&pair.key), Some(Order::Manifest { .. }));
