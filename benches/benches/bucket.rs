@@ -24,11 +24,16 @@ use aws_sdk_s3::config::{
     BehaviorVersion, Credentials, Region, RequestChecksumCalculation, ResponseChecksumValidation,
 };
 use bytes::Bytes;
+use futures_util::future::join;
 use http_body_util::{BodyExt, Full};
 use hyper::{Method, Request, Response, body::Incoming, service::service_fn};
 use hyper_util::rt::TokioIo;
-use leasehold::{Store, memory::Memory, s3::S3};
-use leasehold_benches::{Comparison, Metric, ServerProcess, is_selected, print_summary, runtime};
+use leasehold::{
+    Store,
+    memory::Memory,
+    s3::{S3, S3Builder},
+};
+use leasehold_benches::{Comparison, Metric, ServerProcess, is_selected, print_summary, runtime, scaled};
 use leasehold_s3_server::S3Server;
 use leasehold_testkit::minio::{self, Minio};
 use object_store::{ObjectStore, ObjectStoreExt, aws::AmazonS3Builder, path::Path as ObjectPath};
@@ -96,8 +101,9 @@ fn compare_clients(
     tasks: usize,
 ) -> bool {
     let (leasehold, aws, objects, opendal) = runtime.block_on(async {
+        // The fixed response would fail the test of the server. AWS is not tested either.
         (
-            leasehold(&server.address).await,
+            open(leasehold(&server.address).documented()).await,
             aws(&server.address),
             object_store(&server.address),
             opendal(&server.address),
@@ -116,16 +122,13 @@ fn compare_clients(
 
 /// Compares two servers with the client of Leasehold.
 fn compare_servers(runtime: &Runtime) -> bool {
-    let Ok(ministack_url) = std::env::var("LEASEHOLD_TEST_S3_MINISTACK") else {
-        println!("\nSKIPPED: server: MiniStack is not running; start it with scripts/servers");
-        return true;
-    };
+    let ministack_url = std::env::var("LEASEHOLD_TEST_S3_MINISTACK").expect("scripts/servers has started it");
     let server = ServerProcess::start("leasehold").unwrap();
     let mut all_goals_met = true;
     for operation in [S3Operation::Put, S3Operation::Get] {
         for tasks in [16, 64] {
-            let (leasehold_client, ministack_client) = runtime
-                .block_on(async { (leasehold(&server.address).await, leasehold(&ministack_url).await) });
+            let (leasehold_client, ministack_client) =
+                runtime.block_on(join(open(leasehold(&server.address)), open(leasehold(&ministack_url))));
             runtime.block_on(async {
                 for number in 0..OBJECTS {
                     leasehold_client.call(S3Operation::Put, number).await;
@@ -144,11 +147,11 @@ fn compare_servers(runtime: &Runtime) -> bool {
 
 /// Lists 200 folders of 300 keys each, in a store that is opened by its URL.
 fn compare_folders(runtime: &Runtime) -> bool {
-    let Some(server) = runtime.block_on(Minio::start()) else { return true };
+    let server = runtime.block_on(Minio::start()).expect("scripts/servers has installed it");
     let endpoint = format!("http://{}", server.address());
     let url = format!("s3://bucket?endpoint={endpoint}&region=us-east-1");
     let store = runtime.block_on(leasehold::open(&url)).unwrap();
-    let values = (0..60_000).map(|number| (format!("{:03}/{}", number % 200, number / 200), ""));
+    let values = (0..scaled(60_000)).map(|number| (format!("{:03}/{}", number % 200, number / 200), ""));
     assert!(runtime.block_on(store.put_many(values)).iter().all(Result::is_ok));
     let ObjectStoreClient(objects) = object_store(&endpoint);
     let repeat = |lists, count: &dyn Fn() -> usize| (0..lists).for_each(|_| assert_eq!(count(), 200));
@@ -192,13 +195,12 @@ fn value() -> Bytes {
 
 // --- the clients ---------------------------------------------------------------------------------
 
-async fn leasehold(url: &str) -> Store {
-    let bucket = S3::bucket("bucket")
-        .region("us-east-1")
-        .endpoint(url)
-        .access_key(ACCESS_KEY_ID, SECRET_ACCESS_KEY)
-        .create(true);
-    Store::new(bucket.await.unwrap())
+fn leasehold(url: &str) -> S3Builder {
+    S3::bucket("bucket").region("us-east-1").endpoint(url).access_key(ACCESS_KEY_ID, SECRET_ACCESS_KEY)
+}
+
+async fn open(bucket: S3Builder) -> Store {
+    Store::new(bucket.create(true).await.unwrap())
 }
 
 impl Client for Store {

@@ -28,7 +28,7 @@ use leasehold::{
     memory::Memory,
 };
 use leasehold_benches::{
-    Comparison, Metric, cpu_time, is_selected, median, print_summary, runtime, write_raw,
+    Comparison, Metric, cpu_time, is_selected, median, print_summary, runtime, scaled, write_raw,
 };
 use opendal::{Operator, layers::FoyerLayer, services};
 use tokio::runtime::Runtime;
@@ -135,17 +135,17 @@ fn added_time<'a>(
     base: &Store,
     stores: impl IntoIterator<Item = (&'a str, Store, f64)>,
 ) -> bool {
-    const OPERATIONS: usize = 300_000;
     const ROUNDS: usize = 7;
+    let operations = scaled(300_000);
     let key = Key::new("k").unwrap();
     let stores: Vec<_> = [("base", base.clone(), f64::MAX)].into_iter().chain(stores).collect();
     let mut samples = vec![Vec::new(); stores.len()];
     for round in 0..=ROUNDS {
         for ((_, store, _), samples) in stores.iter().zip(&mut samples) {
-            let cpu = cpu_time(|| get(runtime, store, &key, OPERATIONS));
+            let cpu = cpu_time(|| get(runtime, store, &key, operations));
             // The first round only fills the caches.
             if round > 0 {
-                samples.push(cpu.as_secs_f64() * 1e9 / OPERATIONS as f64);
+                samples.push(cpu.as_secs_f64() * 1e9 / operations as f64);
             }
         }
     }
@@ -274,9 +274,8 @@ fn ratio(runtime: &Runtime) -> bool {
     const VALUE_BYTES: usize = 1_024;
     /// The memory that an entry takes in addition to its value.
     const ENTRY_BYTES: usize = 256 + 10;
-    const READS: usize = 1_000_000;
     let keys: Arc<[Key]> = (0..KEYS).map(|n| Key::new(format!("key-{n}")).unwrap()).collect();
-    let reads = Zipf::new(KEYS, 0.99).sample(READS);
+    let reads = Zipf::new(KEYS, 0.99).sample(scaled(1_000_000));
 
     let memory = Store::new(Memory::new());
     runtime.block_on(async {
@@ -292,10 +291,10 @@ fn ratio(runtime: &Runtime) -> bool {
             store.get(&keys[*key]).await.unwrap();
         }
     });
-    let leasehold = cache.stats().hits as f64 / READS as f64;
+    let leasehold = cache.stats().hits as f64 / reads.len() as f64;
 
     let hit_ratio = |is_hit: &mut dyn FnMut(usize) -> bool| {
-        reads.iter().filter(|key| is_hit(**key)).count() as f64 / READS as f64
+        reads.iter().filter(|key| is_hit(**key)).count() as f64 / reads.len() as f64
     };
     let moka = moka::sync::Cache::new(CAPACITY as u64);
     let moka = hit_ratio(&mut |key| {
@@ -322,7 +321,10 @@ fn ratio(runtime: &Runtime) -> bool {
         }
         hit
     });
-    println!("\nhit ratio of {READS} reads of {KEYS} keys, Zipf 0.99, capacity for a tenth of the keys");
+    println!(
+        "\nhit ratio of {} reads of {KEYS} keys, Zipf 0.99, capacity for a tenth of the keys",
+        reads.len()
+    );
     for (name, hits) in
         [("leasehold", leasehold), ("moka", moka), ("quick_cache", quick), ("foyer, LFU", foyer)]
     {

@@ -15,7 +15,7 @@ use std::{
 };
 
 pub use leasehold_bench_comparison::{
-    Comparison, Metric, cpu_time, directory_from_env, is_selected, median, print_summary,
+    Comparison, Metric, cpu_time, directory_from_env, is_selected, median, print_summary, scaled,
 };
 pub use server_process::ServerProcess;
 use tokio::{runtime::Runtime, task::JoinSet};

@@ -2,12 +2,13 @@
 
 use std::{path::Path, process::Stdio, thread, time::Duration};
 
+use leasehold_bench_comparison::scaled;
+
 use crate::{
     programs::{self, Server, leasehold},
     proxy::Proxy,
 };
 
-const MINUTE: Duration = Duration::from_secs(60);
 const MINUTES_IN_MONTH: f64 = 30.0 * 24.0 * 60.0;
 /// The price of a get or head on S3 Standard, in dollars.
 const READ_PRICE: f64 = 0.4e-6;
@@ -41,7 +42,7 @@ pub(crate) fn count_requests(directory: &Path) {
     ];
 
     let next_minute = || {
-        thread::sleep(MINUTE);
+        thread::sleep(Duration::from_secs(scaled(60) as u64));
         proxies.iter().map(|(name, proxy)| (name, proxy.take_counts())).collect::<Vec<_>>()
     };
     next_minute();

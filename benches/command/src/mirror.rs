@@ -2,6 +2,8 @@
 
 use std::{fs, path::Path, thread, time::Duration};
 
+use leasehold_bench_comparison::scaled;
+
 use crate::{
     programs::{self, Server, leasehold},
     proxy::{Counts, Proxy},
@@ -39,7 +41,7 @@ pub(crate) fn count_requests(directory: &Path) -> bool {
     let lock = measure("lock", &lock);
 
     fs::create_dir(&files).unwrap();
-    (0..KEYS).for_each(|key| fs::write(files.join(key.to_string()), "value").unwrap());
+    (0..scaled(KEYS)).for_each(|key| fs::write(files.join(key.to_string()), "value").unwrap());
     assert!(programs::succeeds(leasehold(&primary).arg("import").arg(&files)));
     thread::sleep(SETTLE_TIME);
     for _ in 0..2 {

@@ -10,6 +10,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use leasehold_bench_comparison::scaled;
+
 use crate::s3_client::{self, ACCESS_KEY, BUCKET, SECRET_KEY};
 
 /// The time limit of [`wait_until`].
@@ -84,11 +86,11 @@ pub(crate) fn expect_success(command: &mut Command) {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// Writes `count` files of `size` random bytes.
-pub(crate) fn write_files(directory: &Path, count: usize, size: u64) {
+/// Writes `count` files of `size` random bytes, or fewer and smaller ones in a smoke test.
+pub(crate) fn write_files(directory: &Path, count: usize, size: usize) {
     fs::create_dir_all(directory).unwrap();
-    for name in 0..count {
-        let mut random = File::open("/dev/urandom").unwrap().take(size);
+    for name in 0..scaled(count) {
+        let mut random = File::open("/dev/urandom").unwrap().take(scaled(size) as u64);
         std::io::copy(&mut random, &mut File::create(directory.join(name.to_string())).unwrap()).unwrap();
     }
 }

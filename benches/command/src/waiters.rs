@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use leasehold_bench_comparison::cpu_time;
+use leasehold_bench_comparison::{cpu_time, scaled};
 
 use crate::{
     programs::{self, Server, leasehold},
@@ -22,7 +22,7 @@ pub(crate) fn in_a_directory(directory: &Path) {
     let ttl = "60s";
     println!("\nprocesses that wait for one lock in a directory, with --ttl {ttl}");
     println!("  {:>8} {:>18} {:>18}", "waiters", "ms for a handover", "CPU ms for each");
-    for count in [20, 200, 1_000] {
+    for count in [20, 200, 1_000].map(scaled) {
         let waiters = Waiters::start(&url, count, ttl);
         let start = Instant::now();
         let cpu = cpu_time(|| waiters.finish());

@@ -18,7 +18,7 @@ use leasehold::{
     object_store::AsObjectStore,
 };
 use leasehold_bench_commits::{Bucket, serve_if_asked};
-use leasehold_benches::{Comparison, Metric, is_selected, on_tasks, print_summary, runtime};
+use leasehold_benches::{Comparison, Metric, is_selected, on_tasks, print_summary, runtime, scaled};
 use slatedb::object_store::{self, ObjectStore, ObjectStoreExt, PutMode, UpdateVersion};
 use tokio::runtime::Runtime;
 
@@ -109,7 +109,7 @@ fn memory(runtime: &Runtime) -> bool {
             };
             shard.cell::<Documents>(name).unwrap().update(|it| *it = documents(10)).await.unwrap();
         };
-        stream::iter(0..1_000_000).for_each_concurrent(CLIENTS, write).await;
+        stream::iter(0..scaled(1_000_000)).for_each_concurrent(CLIENTS, write).await;
     });
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();

@@ -17,7 +17,9 @@ use leasehold::{
     object_store::AsObjectStore,
 };
 use leasehold_bench_commits::{Bucket, serve_if_asked};
-use leasehold_benches::{Comparison, Metric, is_selected, on_tasks, on_threads, print_summary, runtime};
+use leasehold_benches::{
+    Comparison, Metric, is_selected, on_tasks, on_threads, print_summary, runtime, scaled,
+};
 use tokio::runtime::Runtime;
 
 static VALUE: [u8; 1024] = [7; 1024];
@@ -127,11 +129,11 @@ fn write_slots(runtime: &Runtime, name: &str, slots: usize, goal: f64) -> bool {
 }
 
 fn read(runtime: &Runtime) -> bool {
-    const SLOTS: usize = 256;
+    let slots = scaled(256);
     let bucket = runtime.block_on(Bucket::start());
     let (log, keys) = runtime.block_on(async {
         let (log, store) = (Log::create(&bucket.direct, "read").await.unwrap(), &bucket.delayed);
-        fill(&log, SLOTS * FULL_SLOT, VALUE.len()).await;
+        fill(&log, slots * FULL_SLOT, VALUE.len()).await;
         log.compact().await.unwrap();
         let segments = store.list("_cluster/logs/read/0/0/segments/").await.unwrap();
         (Log::open(store, "read").await.unwrap(), segments)
@@ -141,8 +143,8 @@ fn read(runtime: &Runtime) -> bool {
             bucket.delayed.get(&entry.key).await.unwrap().unwrap().bytes().await.unwrap();
         }
     };
-    Comparison::new("read segments", SLOTS, 1)
-        .contender("log", |_, _| assert_eq!(runtime.block_on(count(&log)), SLOTS * FULL_SLOT))
+    Comparison::new("read segments", slots, 1)
+        .contender("log", |_, _| assert_eq!(runtime.block_on(count(&log)), slots * FULL_SLOT))
         .contender("gets", |_, _| runtime.block_on(get_all()))
         .goal("gets", Metric::Rate, 0.7)
         .run()
@@ -168,7 +170,7 @@ fn directory(runtime: &Runtime) -> bool {
 /// Prints the memory that writing and reading a long log needs, and compares seeks.
 fn length(runtime: &Runtime) -> bool {
     let bucket = runtime.block_on(Bucket::start());
-    let [short, long] = [100_000, 10_000_000].map(|length| {
+    let [short, long] = [100_000, 10_000_000].map(scaled).map(|length| {
         runtime.block_on(async {
             let log = Log::create(&bucket.direct, &length.to_string()).await.unwrap();
             fill(&log, length, 16).await;

@@ -10,6 +10,8 @@ use nix::{
     time::ClockId,
 };
 
+use crate::{is_smoke_test, scaled};
+
 /// The number of measured rounds, unless the environment variable `ROUNDS` is set.
 const DEFAULT_ROUNDS: usize = 7;
 /// The number of rounds that are measured in any case.
@@ -72,6 +74,7 @@ impl<'a> Comparison<'a> {
     /// with `tasks` concurrent tasks.
     pub fn new(name: impl Into<String>, operations: usize, tasks: usize) -> Self {
         let rounds = std::env::var("ROUNDS").ok().and_then(|rounds| rounds.parse().ok());
+        let operations = scaled(operations).max(tasks.min(operations));
         Self { name: name.into(), operations, tasks, rounds, contenders: Vec::new(), goals: Vec::new() }
     }
 
@@ -132,7 +135,8 @@ impl<'a> Comparison<'a> {
     fn measure(&mut self) -> Vec<Vec<Measurement>> {
         let mut measurements = vec![Vec::new(); self.contenders.len()];
         let first_start = Instant::now();
-        for round in 0..=self.rounds.unwrap_or(DEFAULT_ROUNDS) {
+        let rounds = if is_smoke_test() { 1..=1 } else { 0..=self.rounds.unwrap_or(DEFAULT_ROUNDS) };
+        for round in rounds {
             if self.rounds.is_none() && round > MIN_ROUNDS && first_start.elapsed() > TIME_LIMIT {
                 break;
             }
@@ -140,7 +144,7 @@ impl<'a> Comparison<'a> {
                 let start = Instant::now();
                 let cpu = cpu_time(|| work(self.operations, self.tasks));
                 let elapsed = start.elapsed();
-                // The first round only fills the caches.
+                // Round 0 only fills the caches.
                 if round > 0 {
                     let operations = self.operations as f64;
                     measurements.push(Measurement {

@@ -25,7 +25,7 @@ use leasehold::{
     memory::Memory,
     s3::S3,
 };
-use leasehold_benches::{Comparison, Metric, directory_from_env, on_tasks, print_summary, runtime};
+use leasehold_benches::{Comparison, Metric, directory_from_env, on_tasks, print_summary, runtime, scaled};
 use leasehold_fault_proxy::FaultProxy;
 use leasehold_s3_server::{Credentials, S3Server};
 use opendal::{
@@ -50,7 +50,7 @@ static WEIGHTS: LazyLock<Vec<f64>> = LazyLock::new(|| {
         *sum += (rank as f64).powf(-0.99);
         Some(*sum)
     };
-    (1..=KEYS).scan(0.0, add).collect()
+    (1..=scaled(KEYS)).scan(0.0, add).collect()
 });
 
 static OPERATIONS: [AtomicUsize; 2] = [const { AtomicUsize::new(0) }; 2];
@@ -97,7 +97,7 @@ fn main() {
 /// Returns a random key, and whether it is written.
 fn next_operation(side: usize) -> (String, bool) {
     OPERATIONS[side].fetch_add(1, Relaxed);
-    let point = fastrand::f64() * WEIGHTS[KEYS - 1];
+    let point = fastrand::f64() * WEIGHTS.last().unwrap();
     (WEIGHTS.partition_point(|sum| *sum < point).to_string(), fastrand::u8(..20) == 0)
 }
 
@@ -108,9 +108,9 @@ async fn leasehold(url: &str, directory: &Path) -> Store {
     let tiered = Tiered::new(Store::new(hot), Store::new(cold)).min_idle(Duration::ZERO).min_bytes(1 << 10);
     let tiered = tiered.promote(DISK_BYTES / 2).open().await.unwrap();
     let store = tiered.store().clone().layer(Compress::new(Codec::Zstd));
-    let puts = store.put_many((0..KEYS).map(|key| (key.to_string(), &*VALUE))).await;
+    let puts = store.put_many((0..scaled(KEYS)).map(|key| (key.to_string(), &*VALUE))).await;
     assert!(puts.iter().all(Result::is_ok));
-    assert_eq!(tiered.run().await.unwrap().moved, KEYS as u64);
+    assert_eq!(tiered.run().await.unwrap().moved, scaled(KEYS) as u64);
     store.layer(Cache::bounded_staleness(MEMORY_BYTES, Duration::from_secs(3600)))
 }
 
@@ -121,7 +121,7 @@ async fn opendal(url: &str, directory: &Path) -> Operator {
     let service =
         service.access_key_id("id").secret_access_key("secret").disable_config_load().disable_ec2_metadata();
     let operator = Operator::new(service).unwrap();
-    for key in 0..KEYS {
+    for key in 0..scaled(KEYS) {
         operator.write(&key.to_string(), VALUE.clone()).await.unwrap();
     }
     let device = foyer::FsDeviceBuilder::new(directory.join("foyer")).with_capacity(DISK_BYTES as usize);
