@@ -52,16 +52,21 @@ impl Default for Options {
     /// Returns options that run all cases, with a timeout of 60 seconds for each case.
     ///
     /// The seed comes from the environment variable `LEASEHOLD_SEED`. If it is not set, the seed is
-    /// random. The effort is [`Effort::from_environment()`], which is full by default.
+    /// random. The effort is [`Effort::from_environment()`], which is full by default. If it is
+    /// light, the default seed is fixed, so that each run of a CI checks the same.
     fn default() -> Self {
         let from_environment = std::env::var(SEED_VARIABLE).ok().and_then(|text| text.parse().ok());
-        let seed = from_environment.unwrap_or_else(|| SystemRandom.next_u64() >> 11);
+        let effort = Effort::from_environment();
+        let seed = from_environment.unwrap_or_else(|| match effort {
+            Effort::Full => SystemRandom.next_u64() >> 11,
+            Effort::Light => 1,
+        });
         Self {
             filter: String::new(),
             purpose: None,
             seed,
             timeout: Duration::from_secs(60),
-            effort: Effort::from_environment(),
+            effort,
             clients: 32,
             jobs: 1,
             duration: Duration::ZERO,

@@ -1,6 +1,8 @@
 //! Runs each target with its seeds, its regressions, and a fixed series of mutations.
 
-use std::{cell::Cell, env, fs, panic, path::Path, sync::Once};
+use std::{cell::Cell, fs, panic, path::Path, sync::Once};
+
+use leasehold_testkit::effort;
 
 use crate::{mutate, mutation::numbers, targets};
 
@@ -52,9 +54,8 @@ fn run(name: &str, seeds: &[Vec<u8>], check: fn(&[u8]) -> bool, rounds: u64) {
         let path = file.unwrap().path();
         check(&path.display().to_string(), &fs::read(&path).unwrap());
     }
-    let is_light = env::var("LEASEHOLD_EFFORT").is_ok_and(|effort| effort == "light");
     let mut refused = 0;
-    for (round, seed) in (0..if is_light { rounds / 10 } else { rounds }).zip(seeds.iter().cycle()) {
+    for (round, seed) in effort::first(rounds as usize / 10, 0..rounds).zip(seeds.iter().cycle()) {
         refused += u64::from(!check("a mutation", &mutate(seed, round)));
     }
     assert!(refused > 0, "{name} accepts everything, so its input does not reach the parser");

@@ -8,7 +8,7 @@ const HEAD: &str = "\
 # The costs of everyday workloads. A test fails if a figure moves by more than a quarter.
 # This command rewrites the file. A commit that raises a figure says why.
 #
-#   LEASEHOLD_WRITE_COSTS=1 cargo test --workspace --all-features --test costs
+#   LEASEHOLD_WRITE_COSTS=1 cargo test --workspace --features aws,full --test costs
 #
 # requests    requests that reach a store; each page of a list is one
 # in flight   the most requests at the same time

@@ -17,7 +17,8 @@ use leasehold::{
 /// `false`, this is allowed after a write around the cache.
 async fn check_reads(cache: Cache, sees_other_writes: bool) {
     let memory = Store::new(Memory::new());
-    let delays = FaultInjection::seeded(fastrand::u64(..)).delay(0.5, Duration::from_micros(40));
+    let delays =
+        FaultInjection::seeded(leasehold_testkit::effort::seed()).delay(0.5, Duration::from_micros(40));
     let uncached = memory.clone().layer(delays);
     let cached = uncached.clone().layer(cache);
     let mut tasks = tokio::task::JoinSet::new();

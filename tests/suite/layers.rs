@@ -101,7 +101,7 @@ macro_rules! layers {
         mod $name {
             use super::*;
 
-            fn with_layer(store: Subject) -> Subject {
+            pub(super) fn with_layer(store: Subject) -> Subject {
                 let layer: fn(Store) -> Result<Store> = $layer;
                 store.layered(stringify!($name), layer)$(.$handles())?
             }
@@ -154,6 +154,15 @@ layers! {
         let store = store.layer(Verify::new()).layer(Encrypt::new(keys())).layer(Compress::default());
         Ok(store.layer(Cache::revalidate(CACHE_BYTES)).layer(Trace::new()))
     };
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn stack_conforms_on_a_directory_that_loses_requests() {
+    let faults = FaultInjection::seeded(leasehold_testkit::effort::seed()).lose_request(0.002);
+    let lossy = faults.clone();
+    let subject = directory().layered("lost requests", move |store| Ok(store.layer(lossy.clone())));
+    check(complete_stack::with_layer(subject), options().effort(Effort::Light)).await;
+    assert!(faults.injected().lost_requests > 0);
 }
 
 /// A namespace needs its own test, because it reduces the maximum length of keys.

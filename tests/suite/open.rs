@@ -109,64 +109,6 @@ async fn open_invalid_s3_or_r2_url_fails_without_secrets() {
     }
 }
 
-#[cfg(not(any(feature = "gcs", feature = "azure")))]
-#[tokio::test]
-async fn open_without_cargo_feature_names_the_feature() {
-    for (url, feature) in [("gs://photos", "gcs"), ("az://photos?account=acme", "azure")] {
-        let error = leasehold::open(url).await.unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::InvalidInput);
-        assert!(error.to_string().contains(&format!("the feature \"{feature}\"")), "{error}");
-    }
-}
-
-#[cfg(all(feature = "gcs", feature = "azure"))]
-#[tokio::test]
-async fn open_gcs_or_azure_sends_no_request() {
-    for url in [
-        "gs://photos?endpoint=http://127.0.0.1:1&anonymous=true",
-        "gs://photos/2026/?anonymous=true",
-        "az://photos?account=acme&anonymous=true",
-        "az://photos/2026?account=devstoreaccount1&endpoint=http://127.0.0.1:1/devstoreaccount1&anonymous=true",
-    ] {
-        let store = leasehold::open(url).await.unwrap_or_else(|error| panic!("{url}: {error}"));
-        for capability in [Capability::ConditionalPut, Capability::UniqueVersions, Capability::Durable] {
-            assert!(store.capabilities().supports(capability), "{url}: {capability:?}");
-        }
-    }
-}
-
-#[cfg(all(feature = "gcs", feature = "azure"))]
-#[tokio::test]
-async fn open_invalid_gcs_or_azure_url_fails_without_secrets() {
-    for (url, reason) in [
-        ("gs://", "needs the name of a bucket"),
-        ("gs://Photos", "\"Photos\" is no bucket"),
-        ("gs://id:hush@photos", "must not contain credentials"),
-        (
-            "gs://photos?service_account_key=hush",
-            "\"service_account_key\" is not a parameter of a bucket on Google Cloud Storage; use one of: endpoint, anonymous",
-        ),
-        ("gs://photos?endpoint=http://id:hush@host", "holds credentials"),
-        ("gs://photos?endpoint=hush", "neither http nor https"),
-        ("gs://photos?anonymous=hush", "anonymous must be true or false"),
-        ("gs://photos/a/../b?anonymous=true", "is not a name"),
-        ("az://", "needs the name of a container"),
-        ("az://a?account=acme", "\"a\" is no container"),
-        ("az://photos@hush.dfs.core.windows.net/x", "must not contain credentials"),
-        (
-            "az://photos?access_key=hush",
-            "\"access_key\" is not a parameter of a container on Azure; use one of: account, endpoint, anonymous",
-        ),
-        ("az://photos?account=hush.example.com/", "3 to 24 lower-case letters and digits"),
-        ("az://photos?account=acme&endpoint=https://host/?sig=hush", "has a query"),
-    ] {
-        let error = leasehold::open(url).await.unwrap_err();
-        let text = format!("{error} {error:?}");
-        assert_eq!(error.kind(), ErrorKind::InvalidInput, "{url}: {text}");
-        assert!(text.contains(reason) && !text.contains("hush"), "{url}: {text}");
-    }
-}
-
 #[tokio::test]
 async fn namespace_of_a_bucket_is_shown_before_the_parameters() {
     let url = "s3://photos/2026?endpoint=http://127.0.0.1:1";

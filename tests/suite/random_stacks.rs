@@ -18,7 +18,7 @@ use leasehold::{
     },
     memory::Memory,
 };
-use leasehold_conformance::Effort;
+use leasehold_testkit::effort;
 
 const SEEDS: usize = 60;
 const TASKS: usize = 6;
@@ -371,23 +371,14 @@ async fn run_seed(seed: u64) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn random_calls_on_random_stacks_match_model() {
-    let given = std::env::var("LEASEHOLD_SEED").ok().and_then(|text| text.parse::<u64>().ok());
-    let seeds = match given {
-        Some(seed) => seed..seed + 1,
-        None => {
-            let count = Effort::from_environment().rounds(SEEDS).max(20) as u64;
-            let first = fastrand::u64(..u64::MAX - count);
-            first..first + count
-        }
-    };
     let mut faults = 0;
-    for seed in seeds {
+    for seed in effort::seeds(effort::seed(), (SEEDS / 10).max(20), SEEDS) {
         match tokio::spawn(run_seed(seed)).await {
             Ok(injected) => faults += injected,
             Err(error) => panic!("set LEASEHOLD_SEED={seed} to repeat this: {error}"),
         }
     }
-    assert!(faults > 0 || given.is_some(), "no fault was injected");
+    assert!(faults > 0 || effort::given_seed().is_some(), "no fault was injected");
 }
 
 /// Checks the model itself: it must reject a value that was never written.

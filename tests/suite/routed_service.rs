@@ -68,6 +68,7 @@ struct Client {
     tenant: String,
     written: u64,
     failures: Vec<String>,
+    random: fastrand::Rng,
 }
 
 impl Client {
@@ -87,7 +88,7 @@ impl Client {
     /// Sends a request to random nodes until one handles it.
     async fn send(&mut self, addresses: &RefCell<Vec<String>>, method: &str, body: &str) -> (u16, String) {
         loop {
-            let address = fastrand::choice(addresses.borrow().iter()).unwrap().clone();
+            let address = self.random.choice(addresses.borrow().iter()).unwrap().clone();
             match request(&address, &format!("{method} /{}/memo", self.tenant), body).await {
                 Ok(response @ (200 | 404, _)) => return response,
                 failure => self.failures.push(format!("{method} {} at {address}: {failure:?}", self.tenant)),
@@ -125,7 +126,8 @@ async fn restart_and_kill() {
     let (mut children, addresses): (Vec<_>, Vec<_>) =
         join_all([(); 3].map(|()| start(&url))).await.into_iter().unzip();
     let (addresses, has_ended) = (&RefCell::new(addresses), Cell::new(false));
-    let client = |tenant| Client { tenant, written: 0, failures: Vec::new() };
+    let mut random = fastrand::Rng::with_seed(leasehold_testkit::effort::seed());
+    let mut client = |tenant| Client { tenant, written: 0, failures: Vec::new(), random: random.fork() };
     let tenants =
         (0..5000).map(|number| format!("user-{number}")).map(|name| (ShardId::of(&name, 256), client(name)));
     let mut clients: BTreeMap<_, _> = tenants.collect();
@@ -165,7 +167,6 @@ async fn restart_and_kill() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow"]
 async fn rolling_restart_and_kill_lose_no_document() {
     timeout(TIMEOUT, Box::pin(restart_and_kill())).await.unwrap();
 }

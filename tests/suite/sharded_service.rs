@@ -10,7 +10,7 @@ use std::{
 };
 
 use leasehold::Store;
-use leasehold_conformance::Effort;
+use leasehold_testkit::effort;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -83,12 +83,13 @@ async fn kill_hosts_while_clients_count(url: &str, coordinator: &str) {
         tokio::time::timeout(Duration::from_secs(120), counted.notified())
             .await
             .expect("no host has counted");
-        for _ in 0..Effort::from_environment().rounds(5) {
-            tokio::time::sleep(Duration::from_millis(fastrand::u64(500..3_000))).await;
-            let killed = fastrand::usize(..HOSTS.len());
+        let mut random = fastrand::Rng::with_seed(effort::seed());
+        for _ in effort::first(3, 0..5) {
+            tokio::time::sleep(Duration::from_millis(random.u64(500..3_000))).await;
+            let killed = random.usize(..HOSTS.len());
             hosts[killed].kill().await.unwrap();
             // Sometimes other hosts take over the shards before it returns.
-            tokio::time::sleep(Duration::from_millis(fastrand::u64(0..4_000))).await;
+            tokio::time::sleep(Duration::from_millis(random.u64(0..4_000))).await;
             hosts[killed] = start(directory.path(), url, HOSTS[killed], coordinator);
         }
         has_ended.store(true, Ordering::Relaxed);

@@ -15,6 +15,7 @@ mod tasks;
 
 /// The main function of a child process.
 #[test]
+#[ignore = "other tests start it"]
 fn child_entry() {
     processes::run_child();
 }

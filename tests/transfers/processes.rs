@@ -55,9 +55,9 @@ impl Clients for Processes {
     }
 }
 
-/// Runs a client, if this process is one.
+/// Runs the client that the parent of this process has chosen.
 pub(crate) fn run_child() {
-    let Some((role, _)) = role() else { return };
+    let (role, _) = role();
     let [number, seed, url] = role.splitn(3, ' ').collect::<Vec<_>>()[..] else { panic!("{role}") };
     let (sender, commands) = unbounded_channel();
     std::thread::spawn(move || std::io::stdin().lines().try_for_each(|line| sender.send(line.unwrap())));

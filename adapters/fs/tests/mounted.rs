@@ -1,5 +1,5 @@
-//! A store on a full, read-only or remote filesystem. The tests are skipped with a notice if the
-//! user may not mount one.
+//! A store on a full, read-only or remote filesystem, or on one that loses power. The tests are
+//! skipped with a notice if the user may not mount one.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -11,6 +11,37 @@ use leasehold_testkit::{Mounted, text};
 
 async fn open(path: &Path) -> Store {
     Store::new(Fs::open(path).durable(false).await.unwrap())
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn acknowledged_write_survives_a_power_failure() {
+    use leasehold_core::BoxFuture;
+
+    let Some(disk) = Mounted::ext4(4096) else { return };
+    let path = disk.path().join("store");
+    // Any later sync would also commit the write, so each one gets its own failure.
+    let after_failure = async |write: &dyn Fn(&Store) -> BoxFuture<'_, ()>| {
+        let store = Store::new(Fs::open(&path).await.unwrap());
+        write(&store).await;
+        disk.cut_power();
+        drop(store);
+        disk.restore_power();
+        text(&open(&path).await, "a/k").await
+    };
+    let create = after_failure(&|store| Box::pin(async { _ = store.put("a/k", "1").await.unwrap() }));
+    assert_eq!(create.await.as_deref(), Some("1"));
+    let replace = after_failure(&|store| Box::pin(async { _ = store.put("a/k", "2").await.unwrap() }));
+    assert_eq!(replace.await.as_deref(), Some("2"));
+    let increment = after_failure(&|store| Box::pin(async { _ = store.increment("a/k", 1).await.unwrap() }));
+    assert_eq!(increment.await.as_deref(), Some("3"));
+    let batch = after_failure(&|store| {
+        Box::pin(async {
+            assert!(store.put_many([("a/k", "4"), ("a/l", "")]).await.iter().all(Result::is_ok))
+        })
+    });
+    assert_eq!(batch.await.as_deref(), Some("4"));
+    assert_eq!(after_failure(&|store| Box::pin(async { store.delete("a/k").await.unwrap() })).await, None);
 }
 
 #[tokio::test]

@@ -55,12 +55,12 @@ impl Machine {
         path
     }
 
-    /// Runs [`child`] as `user`, and returns what it printed if it failed.
+    /// Runs [`child_entry`] as `user`, and returns what it printed if it failed.
     fn run(&self, user: u32, mask: u32, role: &str, store: &Path) -> Result<(), String> {
         let output = Command::new("setpriv")
             .args([format!("--reuid={user}"), format!("--regid={user}"), format!("--groups={TEAM}")])
             .arg(self.0.path().join("program"))
-            .args(["--exact", "child", "--nocapture"])
+            .args(["--exact", "child_entry", "--ignored", "--nocapture"])
             .current_dir("/")
             .env("LEASEHOLD_TEST_ROLE", role)
             .env("LEASEHOLD_TEST_UMASK", mask.to_string())
@@ -72,10 +72,11 @@ impl Machine {
     }
 }
 
-/// The entry point of the processes of other users. As a normal test it does nothing.
+/// The entry point of the processes of other users.
 #[tokio::test]
-async fn child() {
-    let Ok(role) = env::var("LEASEHOLD_TEST_ROLE") else { return };
+#[ignore = "other tests start it"]
+async fn child_entry() {
+    let role = env::var("LEASEHOLD_TEST_ROLE").unwrap();
     umask(Mode::from_raw_mode(env::var("LEASEHOLD_TEST_UMASK").unwrap().parse().unwrap()));
     let path = PathBuf::from(env::var("LEASEHOLD_TEST_STORE").unwrap());
     match role.as_str() {

@@ -33,11 +33,9 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use leasehold_conformance::{
-    Effort,
-    history::{CheckResult, Recorder, check},
-};
+use leasehold_conformance::history::{CheckResult, Recorder, check};
 use leasehold_core::{ErrorKind, Key, Store};
+use leasehold_testkit::effort;
 use tokio::sync::Notify;
 
 use self::{
@@ -143,11 +141,7 @@ fn simulate(seed: u64, simulation: impl Future<Output = ()>) {
 
 #[test]
 fn group_with_faults_is_linearizable() {
-    let variable = |name| std::env::var(name).ok().map(|number| number.parse::<u64>().expect(name));
-    let given = variable("LEASEHOLD_SEED");
-    let runs = variable("LEASEHOLD_SEEDS").unwrap_or(Effort::from_environment().rounds(15) as u64);
-    for number in 0..runs {
-        let seed = given.unwrap_or(number);
+    for seed in effort::seeds(0, 3, 15) {
         let result = catch_unwind(AssertUnwindSafe(|| simulate(seed, run(seed))));
         if let Err(panic) = result {
             eprintln!("LEASEHOLD_SEED={seed} repeats the faults of this run");

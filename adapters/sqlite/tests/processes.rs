@@ -26,15 +26,15 @@ fn check_files(directory: &Path) {
     assert_eq!(result, "ok");
 }
 
-/// The entry point of child processes. As a normal test it has no role and does nothing.
+/// The entry point of child processes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "other tests start it"]
 async fn child_entry() {
-    if let Some((role, path)) = processes::role() {
-        let store = open(&path).await;
-        match role.as_str() {
-            "increment" => count(store).await,
-            role => processes::run_role(role, store).await,
-        }
+    let (role, path) = processes::role();
+    let store = open(&path).await;
+    match role.as_str() {
+        "increment" => count(store).await,
+        role => processes::run_role(role, store).await,
     }
 }
 
@@ -58,10 +58,11 @@ async fn stopped_writer_blocks_no_reader() {
         Sqlite::open(directory.path().join(FILE)).durable(false).lock_timeout(Duration::from_millis(1));
     let store = Store::new(opened.await.expect("the database opens"));
     let (mut blocked, mut blocked_reads) = (0, 0);
+    let mut random = fastrand::Rng::with_seed(leasehold_testkit::effort::seed());
     for _ in 0..STOPS {
         lines.drain();
         lines.next();
-        SystemClock.sleep(Duration::from_micros(fastrand::u64(..500))).await;
+        SystemClock.sleep(Duration::from_micros(random.u64(..500))).await;
         process.signal("STOP");
         match store.get("count").await {
             Ok(value) => assert!(value.is_some()),

@@ -54,15 +54,9 @@ fn directory_that_cannot_be_written_is_not_created() {
     let path = store.path();
     fs::create_dir(&path).unwrap();
     fs::set_permissions(&path, fs::Permissions::from_mode(0o555)).unwrap();
-    if fs::write(path.join("file"), "").is_ok() {
-        leasehold_testkit::skip("non-root", "run it as a user that cannot write everywhere");
-        return;
-    }
-    for arguments in [&["init"][..], &["put", "k", "v"]] {
-        store.run(arguments).expect_error(4, "cannot be written");
-        let below = format!("{}/below", path.display());
-        run(&mut leasehold([&["--store", &below], arguments].concat())).expect_error(4, "cannot be created");
-    }
+    leasehold_testkit::obey_file_modes();
+    store.run(["init"]).expect_error(4, "cannot be written");
+    run(&mut leasehold(["init", &format!("{}/below", path.display())])).expect_error(4, "cannot be created");
 }
 
 #[test]

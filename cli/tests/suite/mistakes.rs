@@ -18,6 +18,7 @@ mod world;
 
 use std::{env, sync::Mutex, thread};
 
+use leasehold_testkit::effort;
 use mistake::Mistake;
 use scenarios::{OVERWRITTEN_ON_REQUEST, SCENARIOS, Scenario, UNDETECTABLE};
 use search::Search;
@@ -45,7 +46,7 @@ fn mistakes_with_buckets_lose_no_value() {
 
 fn check_all(server: Option<&Server>) {
     let (cells, failures) = (Mutex::new(cells(server.is_some())), Mutex::new(Vec::new()));
-    let next = || cells.lock().unwrap().pop();
+    let next = || cells.lock().unwrap().next();
     thread::scope(|scope| {
         for _ in 0..THREADS {
             scope.spawn(|| {
@@ -66,7 +67,7 @@ fn check_all(server: Option<&Server>) {
 }
 
 /// Returns the cells to run. On directories, each scenario always runs without a mistake, too.
-fn cells(on_buckets: bool) -> Vec<Cell> {
+fn cells(on_buckets: bool) -> impl Iterator<Item = Cell> {
     let mut cells = Vec::new();
     for scenario in SCENARIOS {
         cells.push(Cell { scenario, member: scenario.members[0], mistake: Mistake::None });
@@ -78,13 +79,12 @@ fn cells(on_buckets: bool) -> Vec<Cell> {
         }
     }
     cells.retain(|cell| !OVERWRITTEN_ON_REQUEST.contains(&&*cell.name()));
-    let is_light = env::var("LEASEHOLD_EFFORT").is_ok_and(|effort| effort == "light");
-    let is_chosen = |(index, cell): &(usize, Cell)| match env::var("MISTAKES_CELL") {
-        Ok(text) => cell.name().contains(&text),
-        Err(_) if is_light && on_buckets => index % LIGHT_STEP_ON_BUCKETS == 0,
-        Err(_) => !is_light || index % LIGHT_STEP == 0 || cell.mistake == Mistake::None,
-    };
-    cells.into_iter().enumerate().filter(is_chosen).map(|(_, cell)| cell).collect()
+    let (only, step) =
+        (env::var("MISTAKES_CELL"), if on_buckets { LIGHT_STEP_ON_BUCKETS } else { LIGHT_STEP });
+    cells.retain(|cell| only.as_ref().ok().is_none_or(|text| cell.name().contains(text)));
+    effort::cells(cells, move |index, cell| {
+        only.is_ok() || index % step == 0 || !on_buckets && cell.mistake == Mistake::None
+    })
 }
 
 /// One command after one mistake with one of its stores.

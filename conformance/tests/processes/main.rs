@@ -34,15 +34,15 @@ fn check_files(path: &Path) {
     }
 }
 
-/// The entry point of child processes. As a normal test it has no role and does nothing.
+/// The entry point of child processes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "other tests start it"]
 async fn child_entry() {
-    if let Some((role, path)) = processes::role() {
-        let store = open(&path).await;
-        match role.as_str() {
-            "increment" => stop::child(&path).await,
-            role => processes::run_role(role, store).await,
-        }
+    let (role, path) = processes::role();
+    let store = open(&path).await;
+    match role.as_str() {
+        "increment" => stop::child(&path).await,
+        role => processes::run_role(role, store).await,
     }
 }
 

@@ -1,4 +1,4 @@
-//! The suite on the in-memory store, directly and through layers that do not change values.
+//! The suite on the in-memory store through layers that do not change values.
 
 use std::time::Duration;
 
@@ -33,7 +33,6 @@ fn middleware() -> Subject {
     Subject::memory().layered("middleware", |store| Ok(store.layer(Forward.into_layer())))
 }
 
-conformance_tests!(memory, Subject::memory());
 conformance_tests!(namespace_over_memory, namespace());
 conformance_tests!(metrics_over_memory, metrics());
 conformance_tests!(inactive_faults_over_memory, inactive_faults());

@@ -34,9 +34,8 @@ use std::{
 };
 
 use leasehold_core::Version;
+use leasehold_testkit::effort::is_full;
 use stateright::{Checker, Expectation, HasDiscoveries, Model};
-
-use crate::testing::effort::is_full;
 
 /// Maximum number of states that are explored without full effort.
 const MAX_STATES_LIGHT: usize = 10_000;

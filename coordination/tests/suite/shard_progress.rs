@@ -5,14 +5,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use leasehold_coordination::{Leases, Node, TokioClock};
 use leasehold_core::metrics::v24::set_default_local_recorder;
+use leasehold_testkit::effort;
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use tokio::time::sleep;
 
 use crate::cluster::{Bucket, Cluster, Kind, Requests, SECOND};
-
-fn is_full_effort() -> bool {
-    std::env::var("LEASEHOLD_EFFORT").ok().is_none_or(|effort| effort == "full")
-}
 
 #[tokio::test(start_paused = true)]
 async fn each_shard_gets_an_owner_around_each_batch_limit() {
@@ -30,7 +27,7 @@ async fn each_shard_gets_an_owner_around_each_batch_limit() {
 async fn each_of_4096_shards_gets_an_owner() {
     for kind in Kind::ALL {
         // A leader moves 16 shards at a time, so the last node must not wait for its share.
-        let nodes = if kind == Kind::Lease || is_full_effort() { 3 } else { 1 };
+        let nodes = if kind == Kind::Lease || effort::is_full() { 3 } else { 1 };
         let mut cluster = Cluster::start(kind, Bucket::default(), 4096, nodes).await;
         cluster.join().await;
         while cluster.nodes() > 1 {
@@ -52,7 +49,7 @@ async fn dead_node_with_over_4096_leases_is_replaced() {
 
 /// Stops, starts and kills followers and leaders, and checks the longest time without an owner.
 async fn check_handovers(kind: Kind, shards: u32, nodes: u32, rounds: u32) {
-    let (ttl, rounds) = (kind.default_ttl(), if is_full_effort() { rounds * 5 } else { rounds });
+    let (ttl, rounds) = (kind.default_ttl(), if effort::is_full() { rounds * 5 } else { rounds });
     let (mut stop, mut join, mut kills) = (Duration::ZERO, Duration::ZERO, [Duration::ZERO; 2]);
     for (has_ages, kill) in [true, false].into_iter().zip(&mut kills) {
         let mut cluster = Cluster::start(kind, Bucket::with_ages(has_ages), shards, nodes).await;
@@ -150,7 +147,7 @@ async fn node_that_waits_for_a_stuck_shard_reads_seldom() {
 
 #[tokio::test(start_paused = true)]
 async fn idle_clusters_have_the_documented_price() {
-    let large = is_full_effort().then_some((10, 1024, [145.0, 1600.0]));
+    let large = effort::is_full().then_some((10, 1024, [145.0, 1600.0]));
     for (nodes, shards, limits) in [(3, 16, [55.0, 36.0]), (3, 256, [55.0, 395.0])].into_iter().chain(large) {
         for (kind, limit) in Kind::ALL.into_iter().zip(limits) {
             let cluster = Cluster::start(kind, Bucket::with_ages(true), shards, nodes).await;

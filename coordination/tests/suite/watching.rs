@@ -344,10 +344,11 @@ async fn deleted_store_is_reported_without_a_panic() {
 
 const CHILD: &str = "LEASEHOLD_WATCHED_DIRECTORY";
 
-/// The code of a child process. It does nothing when it runs as a test.
+/// The code of a child process.
 #[tokio::test]
-async fn child_process_writes() {
-    let Some(path) = std::env::var_os(CHILD) else { return };
+#[ignore = "other tests start it"]
+async fn child_entry() {
+    let path = std::env::var_os(CHILD).unwrap();
     let store = directory(Path::new(&path)).await;
     for number in 0..200 {
         store.put(format!("a/{}/k", number % 3), number.to_string()).await.unwrap();
@@ -366,7 +367,7 @@ async fn writes_of_another_process_are_reported() {
     assert_eq!(text(&mut one).await, None);
     assert!(all.next().await.unwrap().is_empty());
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["watching::child_process_writes", "--exact"])
+        .args(["watching::child_entry", "--exact", "--ignored"])
         .env(CHILD, at.path())
         .stdout(std::process::Stdio::null())
         .spawn()

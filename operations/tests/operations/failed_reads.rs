@@ -3,6 +3,7 @@
 use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf};
 
 use leasehold_conformance::Effort;
+use leasehold_testkit::effort;
 use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
 use walkdir::WalkDir;
 
@@ -90,9 +91,10 @@ fn assert_no_more_removed(create: fn() -> (Site, Place), has_removals: bool) {
         healthy[0] < before[0] && (healthy[1] < before[1]) == has_removals,
         "{before:?}, then {healthy:?}"
     );
-    for index in (0..count).step_by(count / Effort::from_environment().rounds(count)) {
+    let step = count / Effort::Light.rounds(count);
+    for index in effort::cells(0..count, |index, _| index % step == 0) {
         let (site, store) = with_garbage(create());
-        let Some(path) = paths(&site).into_iter().nth(index) else { break };
+        let Some(path) = paths(&site).into_iter().nth(index) else { continue };
         while_unreadable(&path, || run_jobs(&store));
         let left = remaining(&site);
         assert!(

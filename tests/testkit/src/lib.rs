@@ -11,8 +11,10 @@ mod captured_log;
 mod clock;
 #[cfg(feature = "coordinators")]
 pub mod coordinators;
+pub mod effort;
 #[cfg(feature = "etcd")]
 pub mod etcd;
+mod file_modes;
 mod fixed_age;
 #[cfg(target_os = "linux")]
 pub mod fuse;
@@ -40,6 +42,7 @@ mod wait;
 #[cfg(feature = "captured-log")]
 pub use captured_log::CapturedLog;
 pub use clock::{TestClock, with_wall_time};
+pub use file_modes::obey_file_modes;
 pub use fixed_age::FixedAge;
 pub use hooks::{Hooked, Hooks};
 pub use mounted::Mounted;

@@ -26,8 +26,7 @@ impl<S> Relayed<S> {
     pub async fn check_increments_are_applied_once(&self, rate: f64) {
         let increments =
             std::env::var("LEASEHOLD_TEST_INCREMENTS").map_or(INCREMENTS, |text| text.parse().unwrap());
-        let seed = fastrand::u64(..);
-        println!("seed {seed}");
+        let seed = crate::effort::seed();
         self.relay.random(seed, rate);
         let expected = increment_counters(&self.store, increments).await.unwrap();
         self.relay.random(seed, 0.0);

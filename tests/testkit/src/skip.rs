@@ -40,7 +40,7 @@ mod tests {
     fn skip_with_a_list_is_limited_to_the_list() {
         assert!(may_skip(None, "etcd"));
         assert!(may_skip(Some("fuse etcd"), "etcd"));
-        assert!(!may_skip(Some("non-root"), "root"));
+        assert!(!may_skip(Some("etcd-3.4"), "etcd"));
         assert!(!may_skip(Some(""), "etcd"));
     }
 }

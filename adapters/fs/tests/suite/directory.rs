@@ -210,17 +210,14 @@ async fn open_missing_directory_or_file_fails() {
 #[tokio::test]
 async fn open_unreadable_directory_is_denied() {
     use std::os::unix::fs::PermissionsExt;
+    leasehold_testkit::obey_file_modes();
     let root = directory();
     let path = root.path().join("store");
     open(&path).await.put("a", "1").await.unwrap();
     fs::set_permissions(&path, fs::Permissions::from_mode(0o000)).unwrap();
-    if fs::read_dir(&path).is_ok() {
-        leasehold_testkit::skip("non-root", "run it as a user that cannot read everything");
-    } else {
-        let denied = Fs::open(&path).await.unwrap_err();
-        assert_eq!(denied.kind(), ErrorKind::PermissionDenied);
-        assert!(denied.to_string().contains("check the directory's owner and mode"), "{denied}");
-    }
+    let denied = Fs::open(&path).await.unwrap_err();
+    assert_eq!(denied.kind(), ErrorKind::PermissionDenied);
+    assert!(denied.to_string().contains("check the directory's owner and mode"), "{denied}");
     fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
     assert_eq!(text(&open(&path).await, "a").await.as_deref(), Some("1"));
 }

@@ -30,9 +30,10 @@ use object_store::{
     path::Path,
 };
 
+use crate::support::install_tls_provider;
+
 fn builder(server: SocketAddr) -> AmazonS3Builder {
-    #[expect(deprecated, reason = "the other provider, aws-lc, takes minutes to compile")]
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    install_tls_provider();
     AmazonS3Builder::new()
         .with_endpoint(format!("http://{server}"))
         .with_allow_http(true)

@@ -19,7 +19,10 @@ use tokio::{
     task::JoinSet,
 };
 
-use crate::amazon_s3::{client_without_retries, node, store_for_leases, without_retries};
+use crate::{
+    amazon_s3::{client_without_retries, node, store_for_leases, without_retries},
+    support::install_tls_provider,
+};
 
 const THROTTLING: (u16, &str) =
     (400, "<ErrorResponse><Error><Code>Throttling</Code></Error></ErrorResponse>");
@@ -47,8 +50,7 @@ struct Source {
 
 impl Source {
     async fn start(bucket_url: String) -> Self {
-        #[expect(deprecated, reason = "the other provider, aws-lc, takes minutes to compile")]
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        install_tls_provider();
         let (listener, token) =
             (TcpListener::bind("127.0.0.1:0").await.unwrap(), NamedTempFile::new().unwrap());
         let url = format!("http://{}", listener.local_addr().unwrap());
@@ -94,10 +96,13 @@ async fn lease_is_written_during_an_outage_of_the_source() {
     let source = Source::start(server.url()).await;
     let store = store_for_leases(source.builder.clone());
     let lease = Leases::connect(store.clone(), node(0)).await.unwrap().acquire("job").await.unwrap();
-    *source.responses.lock() = [(503, "")].into();
-    for _ in 0..20 {
-        store.put("k", "v").await.unwrap();
-    }
+    *source.responses.lock() = [(503, ""); 3].into();
+    let write_until_two_failures = async {
+        while source.responses.lock().len() > 1 {
+            store.put("k", "v").await.unwrap();
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(20), write_until_two_failures).await.unwrap();
     lease.release().await.unwrap();
 }
 

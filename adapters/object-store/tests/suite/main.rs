@@ -17,7 +17,7 @@ mod reads;
 mod support;
 mod unconditional_puts;
 
-#[cfg(all(feature = "gcp", feature = "azure"))]
+#[cfg(all(feature = "gcp-base", feature = "azure-base"))]
 mod service_rules;
-#[cfg(all(feature = "gcp", feature = "azure"))]
+#[cfg(all(feature = "gcp-base", feature = "azure-base"))]
 mod services;

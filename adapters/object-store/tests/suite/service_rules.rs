@@ -17,11 +17,14 @@ use leasehold_memory::Memory;
 use leasehold_object_store::{Azure, Google};
 use leasehold_s3::S3;
 use leasehold_s3_server::{S3Server, ServerHandle};
-use leasehold_testkit::{coordinators, poor_network::PoorNetwork};
+use leasehold_testkit::{coordinators, effort, poor_network::PoorNetwork};
+
+use crate::support::install_tls_provider;
 
 const SHORT_SECOND: Duration = Duration::from_millis(5);
 
 async fn imitate_google(second: Duration) -> (ServerHandle, FaultProxy, Google) {
+    install_tls_provider();
     let server = S3Server::new(Store::new(Memory::new())).anonymous().bucket("bucket");
     let server = server.bind("127.0.0.1:0").await.unwrap();
     let proxy = FaultProxy::start(server.address());
@@ -32,6 +35,7 @@ async fn imitate_google(second: Duration) -> (ServerHandle, FaultProxy, Google) 
 
 /// Opens a container of Azurite. `scripts/servers` creates only the container `leasehold`.
 async fn imitate_azure(container: &str) -> Option<(FaultProxy, Store)> {
+    install_tls_provider();
     let Ok(address) = std::env::var("LEASEHOLD_TEST_AZURITE") else {
         leasehold_testkit::skip("azurite", "run it with `scripts/servers run`");
         return None;
@@ -45,11 +49,19 @@ async fn imitate_azure(container: &str) -> Option<(FaultProxy, Store)> {
     Some((proxy, store))
 }
 
-/// Runs the suite. The adapter refuses some of its keys, such as `a.`.
-async fn check_conformance(store: Store, options: Options) {
-    let options = options.allow_refused_keys().effort(Effort::Light).timeout(Duration::from_secs(300));
-    let report = run(&Subject::shared(store), &options).await;
+/// Runs the suite, while `proxy` responds to some puts with the `refusal` of a busy service.
+async fn check_conformance(store: Store, options: Options, proxy: &FaultProxy, refusal: ErrorResponse) {
+    let faults =
+        (1..=500).map(|put| if put % 50 == 0 { Fault::Reject(refusal.clone()) } else { Fault::Pass });
+    proxy.script(RequestMatcher::method("PUT"), faults);
+    // The adapter refuses some keys of the suite, such as `a.`.
+    let mut options = options.allow_refused_keys().effort(Effort::Light).timeout(Duration::from_secs(300));
+    if !effort::is_full() {
+        options = options.skip("list_of_thousands_of_keys_returns_each_key_once", "it takes a minute");
+    }
+    let report = run(&Subject::shared(store), &options.jobs(4)).await;
     assert!(report.passed(), "{report}");
+    assert_eq!(proxy.requests().iter().filter(|it| !matches!(it.fault, Fault::Pass)).count(), 10);
 }
 
 async fn list_keys(store: &Store, prefix: &str) -> Vec<String> {
@@ -57,19 +69,18 @@ async fn list_keys(store: &Store, prefix: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow"]
 async fn google_passes_conformance_suite() {
-    let (_server, _proxy, bucket) = imitate_google(SHORT_SECOND).await;
+    let (_server, proxy, bucket) = imitate_google(SHORT_SECOND).await;
     let options = Options::default()
         .skip("attributes_of_maximum_size_are_stored", "the server behind the proxy has a lower limit");
-    check_conformance(Store::new(bucket.await.unwrap()), options).await;
+    check_conformance(Store::new(bucket.await.unwrap()), options, &proxy, ErrorResponse::too_many_requests())
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "slow"]
 async fn azure_passes_conformance_suite() {
-    let Some((_proxy, store)) = imitate_azure("leasehold").await else { return };
-    check_conformance(store, Options::default()).await;
+    let Some((proxy, store)) = imitate_azure("leasehold").await else { return };
+    check_conformance(store, Options::default(), &proxy, ErrorResponse::server_busy()).await;
 }
 
 #[tokio::test]

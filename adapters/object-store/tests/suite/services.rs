@@ -11,6 +11,8 @@ use tokio::{
     task::AbortHandle,
 };
 
+use crate::support::install_tls_provider;
+
 const BACKOFF: Duration = Duration::from_micros(100);
 
 /// An HTTP server that sends the same response to every request.
@@ -41,6 +43,7 @@ impl FixedResponseServer {
     }
 
     async fn google(&self) -> Store {
+        install_tls_provider();
         let bucket = Google::bucket("photos")
             .endpoint(&self.url)
             .anonymous()
@@ -50,6 +53,7 @@ impl FixedResponseServer {
     }
 
     async fn azure(&self) -> Store {
+        install_tls_provider();
         let container = Azure::container("photos")
             .account("acme")
             .endpoint(&self.url)
@@ -175,6 +179,7 @@ async fn token_is_not_sent_without_encryption() {
 
 #[tokio::test]
 async fn invalid_settings_fail_without_secrets_in_error() {
+    install_tls_provider();
     let google = |name: &str| Google::bucket(name).anonymous();
     let azure = |name: &str| Azure::container(name).account("acme").anonymous();
     let errors = [
@@ -197,6 +202,7 @@ async fn invalid_settings_fail_without_secrets_in_error() {
 
 #[tokio::test]
 async fn failed_tls_handshake_names_the_certificate() {
+    install_tls_provider();
     // A server with a P-521 key sends this alert, because the client offers no signature for it.
     const HANDSHAKE_FAILURE: [u8; 7] = [21, 3, 3, 0, 2, 2, 40];
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

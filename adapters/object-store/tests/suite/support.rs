@@ -1,4 +1,4 @@
-//! Functions for tests on a [`FlakyStore`].
+//! Functions that several tests share, most of them for a [`FlakyStore`].
 
 use std::{sync::Arc, time::Duration};
 
@@ -60,4 +60,10 @@ pub(crate) fn assert_indeterminate(error: &Error, kind: ErrorKind) {
 pub(crate) fn mebibytes(count: usize) -> Body {
     let chunks = stream::repeat_with(|| Ok(Bytes::from(vec![7; 1 << 19]))).take(2 * count);
     Body::from_stream(chunks.boxed(), None)
+}
+
+/// Installs the provider of cryptography that the HTTP client of `object_store` needs.
+pub(crate) fn install_tls_provider() {
+    #[expect(deprecated, reason = "the other provider, aws-lc, takes minutes to compile")]
+    let _ = rustls::crypto::ring::default_provider().install_default();
 }

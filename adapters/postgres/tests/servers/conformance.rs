@@ -31,7 +31,6 @@ async fn run_suite(parameters: &'static str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-#[ignore = "slow"]
 async fn table_passes_conformance_suite() {
     run_suite("").await;
 }

@@ -131,10 +131,11 @@ async fn self_signed_certificate_has_the_outcome_of_psql() {
     compare("self", SELF_SIGNED).await;
 }
 
-/// The entry point of child processes. As a normal test it has no URL and does nothing.
+/// The entry point of child processes.
 #[tokio::test]
+#[ignore = "other tests start it"]
 async fn child_entry() {
-    let (Ok(url), Ok(key)) = (env::var(URL_VARIABLE), env::var(KEY_VARIABLE)) else { return };
+    let (url, key) = (env::var(URL_VARIABLE).unwrap(), env::var(KEY_VARIABLE).unwrap());
     let outcome: Result<String> = async {
         let store = Store::new(Postgres::open(url).create(false).await?);
         store.put(key.as_str(), "").await?;
@@ -209,7 +210,7 @@ impl Fixture {
             .output()
             .unwrap();
         let mut child = Command::new(env::current_exe().unwrap());
-        child.args(["--exact", "psql::child_entry", "--nocapture"]).env_clear().envs(variables);
+        child.args(["--exact", "psql::child_entry", "--ignored", "--nocapture"]).env_clear().envs(variables);
         let ours = run(child.env(URL_VARIABLE, &url).env(KEY_VARIABLE, number.to_string()));
         let fails_with = |text: &str| ours.starts_with("error: ") && ours.contains(text);
         let is_expected = match expected {

@@ -15,7 +15,8 @@ async fn object_put_get_head_delete() {
     let disk = Fs::open(directory.path()).await.unwrap();
     for server in [TestServer::new().await, TestServer::with_store(Store::new(disk)).await] {
         for (key, length) in [("empty", 0), ("small", 5), ("a/b c/é+%&?=", 1_000), ("large", 1 << 20)] {
-            let bytes: Vec<u8> = (0..length).map(|_| fastrand::u8(..)).collect();
+            let mut random = fastrand::Rng::with_seed(1);
+            let bytes: Vec<u8> = (0..length).map(|_| random.u8(..)).collect();
             let tag = server.put(key, bytes.clone()).await;
             assert_eq!(server.get(key).await.as_deref(), Some(&*bytes), "{key}");
             let head = server.client.head_object().bucket(BUCKET).key(key).send().await.unwrap();

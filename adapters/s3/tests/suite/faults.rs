@@ -434,6 +434,9 @@ async fn conditional_delete_with_lost_request_is_sent_again() {
     let server = TestServer::start().await;
     let store = server.store().await;
     let version = store.put("k", "v").await.unwrap();
-    server.proxy.script(RequestMatcher::method("DELETE"), [Fault::Reset]);
+    let delete = RequestMatcher::method("DELETE");
+    server.proxy.script(delete.clone(), [Fault::Reset]);
     store.delete("k").if_match(version).await.unwrap();
+    assert_eq!(server.proxy.count_of(&delete), 2);
+    assert!(store.head("k").await.unwrap().is_none());
 }

@@ -17,7 +17,6 @@ mod log_events;
 mod memory_usage;
 mod odd_responses;
 mod odd_server;
-mod planted_bugs;
 mod poor_network;
 mod proxies;
 mod raw_responses;

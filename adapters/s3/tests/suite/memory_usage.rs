@@ -19,7 +19,10 @@ use tokio::net::TcpListener;
 
 use crate::support::{bucket, run_in_child, server_url_from_parent};
 
-const GIB: u64 = 1 << 30;
+/// Returns the size of a value that is several times larger than the memory that it may need.
+fn large_bytes() -> u64 {
+    leasehold_testkit::effort::choose(320 << 20, 1 << 30)
+}
 
 /// The largest value with a precondition on a server without conditional multipart uploads.
 const MAX_CONDITIONAL_BYTES: u64 = 256 << 20;
@@ -42,10 +45,10 @@ async fn large_values_need_little_memory() {
     let store = Store::new(bucket(start_server().await).await.unwrap());
     // Allocates the connections, buffers and threads that every request needs.
     store.put("small", vec![7; 100]).await.unwrap();
-    for size in [Some(GIB), None] {
+    for size in [Some(large_bytes()), None] {
         let used_kib = reset_peak();
-        store.put("k", Body::from_stream(chunks(GIB).boxed(), size)).await.unwrap();
-        check_peak(used_kib, 0, "1 GiB was written");
+        store.put("k", Body::from_stream(chunks(large_bytes()).boxed(), size)).await.unwrap();
+        check_peak(used_kib, 0, "a large value was written");
     }
     for size in [Some(MAX_CONDITIONAL_BYTES), None] {
         let used_kib = reset_peak();
@@ -60,8 +63,8 @@ async fn large_values_need_little_memory() {
     while let Some(chunk) = body.next().await {
         bytes += chunk.unwrap().len() as u64;
     }
-    assert_eq!(bytes, GIB);
-    check_peak(used_kib, 0, "1 GiB was read");
+    assert_eq!(bytes, large_bytes());
+    check_peak(used_kib, 0, "a large value was read");
 }
 
 /// Returns a stream of `size` bytes. Each chunk has its own memory, like chunks from a network.
@@ -115,12 +118,14 @@ async fn respond(
         Method::POST => {
             document("<CompleteMultipartUploadResult><ETag>\"1\"</ETag></CompleteMultipartUploadResult>")
         }
-        Method::GET => StreamBody::new(chunks(GIB).map(|chunk| chunk.map(Frame::data))).boxed_unsync(),
+        Method::GET => {
+            StreamBody::new(chunks(large_bytes()).map(|chunk| chunk.map(Frame::data))).boxed_unsync()
+        }
         _ => Full::default().boxed_unsync(),
     };
     let mut response = Response::builder().header("etag", "\"1\"");
     if method == Method::GET {
-        response = response.header("content-length", GIB);
+        response = response.header("content-length", large_bytes());
     }
     Ok(response.body(content).unwrap())
 }

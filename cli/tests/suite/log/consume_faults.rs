@@ -12,8 +12,8 @@ use std::{
 };
 
 use leasehold::log::Position;
-use leasehold_conformance::Effort;
 use leasehold_s3_server::S3Server;
+use leasehold_testkit::effort;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::{
@@ -180,8 +180,7 @@ impl Site {
         self.workers = (0..WORKERS).map(|number| self.start_worker(number)).collect();
         let mut faults = vec![Fault::Killed, Fault::Terminated, Fault::Paused];
         faults.extend((!self.relays.is_empty()).then_some(Fault::CutOff));
-        let rounds = Effort::from_environment().rounds(20).max(faults.len());
-        for (round, fault) in faults.into_iter().cycle().take(rounds).enumerate() {
+        for (round, fault) in effort::first(faults.len(), faults.into_iter().cycle().take(20).enumerate()) {
             self.round(round, fault);
         }
         wait_for("the group has finished", || (self.group()["lag"] == 0).then_some(()));
@@ -270,7 +269,6 @@ fn jobs_never_overlap_on_a_directory() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn jobs_never_overlap_on_a_bucket() {
     let runtime = Runtime::new().unwrap();
     let server = runtime.block_on(async {
@@ -283,7 +281,6 @@ fn jobs_never_overlap_on_a_bucket() {
 
 #[test]
 #[cfg(feature = "postgres")]
-#[ignore = "slow"]
 fn jobs_never_overlap_on_postgres() {
     let Some(server) = leasehold_testkit::postgres::Server::shared() else { return };
     let runtime = Runtime::new().unwrap();

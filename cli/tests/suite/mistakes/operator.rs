@@ -8,9 +8,9 @@
 //! Only the full effort draws new seeds. A failure prints its seed, and `LEASEHOLD_SEED=N` repeats
 //! that run.
 
-use std::{env, fs, os::unix::fs::PermissionsExt};
+use std::{fs, os::unix::fs::PermissionsExt};
 
-use leasehold_conformance::Effort;
+use leasehold_testkit::effort;
 
 use crate::mistakes::{
     mistake::Mistake,
@@ -85,11 +85,11 @@ const MISTAKES: [Step; 8] = [
 
 #[test]
 fn each_mistake_leaves_production_and_its_backup_working() {
-    let is_full = Effort::from_environment() == Effort::Full;
-    for (mistake, in_turn) in MISTAKES.into_iter().zip(Layout::ALL.into_iter().cycle()) {
-        for layout in if is_full { Layout::ALL.to_vec() } else { vec![in_turn] } {
-            Operator::start(layout, 0).run([mistake, Step::Write, Step::Maintain, Step::BackUp]);
-        }
+    let all = MISTAKES.into_iter().flat_map(|mistake| Layout::ALL.map(|layout| (mistake, layout)));
+    // In the sample, the layouts take turns.
+    let layouts = Layout::ALL.len();
+    for (mistake, layout) in effort::cells(all, |index, _| index % layouts == index / layouts % layouts) {
+        Operator::start(layout, 0).run([mistake, Step::Write, Step::Maintain, Step::BackUp]);
     }
 }
 
@@ -114,13 +114,7 @@ fn move_before_sync_keeps_the_writes_of_another_clone() {
 
 #[test]
 fn random_operator_loses_no_value() {
-    let given = env::var("LEASEHOLD_SEED").ok().map(|seed| seed.parse().unwrap());
-    let seeds: Vec<u64> = match (given, Effort::from_environment()) {
-        (Some(seed), _) => vec![seed],
-        (None, Effort::Light) => vec![1, 2, 3],
-        (None, _) => (0..30).map(|_| fastrand::u64(..)).collect(),
-    };
-    for seed in seeds {
+    for seed in effort::seeds(effort::seed(), 3, 30) {
         let mut random = fastrand::Rng::with_seed(seed);
         let layout = random.choice(Layout::ALL).unwrap();
         let steps = [&CORRECT[..], &CORRECT, &MISTAKES].concat();

@@ -16,11 +16,8 @@ use std::{
 };
 
 use leasehold::{Clock, Store, SystemClock};
-use leasehold_conformance::{
-    Effort,
-    history::{CheckResult, Client, Recorder, check},
-};
-use leasehold_testkit::Mounted;
+use leasehold_conformance::history::{CheckResult, Client, Recorder, check};
+use leasehold_testkit::{Mounted, effort};
 use rcgen::{CertificateParams, DnType, KeyPair};
 use tempfile::TempDir;
 use tokio::{runtime::Runtime, task::JoinSet};
@@ -55,7 +52,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 /// The number of calls of each client between two events.
 const STEP: u64 = 30;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 enum Fault {
     Killed,
     Paused,
@@ -93,6 +90,9 @@ const FAULTS: [Fault; 8] = [
     Fault::DiskFull,
     Fault::Removed,
 ];
+
+/// The sample of the light effort. Member 0 has created the group, so the first fault hits the leader.
+const LIGHT_FAULTS: [(Fault, usize); 3] = [(Fault::CutOff, 0), (Fault::CannotSend, 1), (Fault::Delayed, 2)];
 
 /// Returns the other members.
 fn others(member: usize) -> [usize; MEMBERS - 1] {
@@ -225,9 +225,10 @@ impl Cluster {
         let is_finished = Arc::new(AtomicBool::new(false));
         let calls: [Arc<AtomicU64>; MEMBERS * CLIENTS] = Default::default();
         let namespace = fastrand::u64(..).to_string();
+        let seed = effort::seed();
         let client = |number: usize, member: usize| {
             let store = stores[member].namespace(&namespace).unwrap();
-            Client::new(number as u64, store, recorder.clone(), fastrand::u64(..))
+            Client::new(number as u64, store, recorder.clone(), seed + number as u64)
         };
         let member_of = |number: usize| match fault {
             // The late messages must confirm a read that has started after the election.
@@ -323,17 +324,13 @@ fn start_group(directory: &TempDir) -> Option<Cluster> {
 }
 
 #[test]
-#[ignore = "slow"]
 fn history_of_a_group_with_network_faults_is_linearizable() {
     let directory = tempfile::tempdir().unwrap();
     let Some(mut cluster) = start_group(&directory) else { return };
     let runtime = Runtime::new().unwrap();
     let stores = cluster.open(&runtime);
-    let mut faults: Vec<_> =
-        FAULTS.into_iter().flat_map(|fault| (0..MEMBERS).map(move |member| (fault, member))).collect();
-    fastrand::shuffle(&mut faults);
-    faults.truncate(Effort::from_environment().rounds(faults.len()));
-    for (fault, member) in faults {
+    let all = FAULTS.into_iter().flat_map(|fault| (0..MEMBERS).map(move |member| (fault, member)));
+    for (fault, member) in effort::cells(all, |_, cell| LIGHT_FAULTS.contains(cell)) {
         let result = cluster.test_fault(&runtime, &stores, fault, member);
         assert!(result == CheckResult::Linearizable, "{fault:?} {member}: {result}");
     }

@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, fs, thread, time::Duration};
 use leasehold::{Environment, Store};
 use leasehold_fault_proxy::{ErrorResponse, Fault, FaultProxy, Rates, RequestMatcher, Service};
 use leasehold_s3_server::{S3Server, ServerHandle};
-use leasehold_testkit::coordinators;
+use leasehold_testkit::{coordinators, effort};
 use serde_json::Value;
 use tokio::runtime::Runtime;
 
@@ -99,6 +99,15 @@ impl Bucket {
             loops.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
         });
         outcomes.iter().map(|outcome| outcome.stdout.trim().parse().unwrap()).collect()
+    }
+
+    /// Runs `check`, while `fault` hits every fifth of the first puts whose path contains `path`.
+    fn with_fault(&self, path: &str, fault: Fault, check: impl FnOnce()) {
+        let (_, proxy) = self.imitation.as_ref().unwrap();
+        let script = (1..=15).map(|put| if put % 5 == 0 { fault.clone() } else { Fault::Pass });
+        proxy.script(RequestMatcher::method("PUT").path_contains(path), script);
+        check();
+        assert_eq!(proxy.requests().iter().filter(|it| !matches!(it.fault, Fault::Pass)).count(), 3);
     }
 
     fn check_lock(&self, processes: usize, times: usize) {
@@ -283,15 +292,17 @@ fn logs_keep_each_message_once_on_aws() {
 }
 
 #[test]
-#[ignore = "slow"]
 fn eight_processes_share_one_lock_on_r2() {
-    Bucket::r2(SHORT_SECOND).check_lock(8, 20);
+    let bucket = Bucket::r2(SHORT_SECOND);
+    bucket.with_fault("/job", Fault::LoseReply, || bucket.check_lock(8, effort::choose(2, 20)));
 }
 
 #[test]
-#[ignore = "slow"]
 fn six_processes_share_one_counter_on_r2() {
-    Bucket::r2(SHORT_SECOND).check_counter(6, 20);
+    let bucket = Bucket::r2(SHORT_SECOND);
+    bucket.with_fault("/counter", Fault::Reject(ErrorResponse::too_many_requests()), || {
+        bucket.check_counter(6, effort::choose(4, 20))
+    });
 }
 
 #[test]
@@ -331,11 +342,7 @@ fn commands_work_on_azure() {
 #[test]
 #[ignore = "needs an account"]
 fn real_bucket_passes_all_checks() {
-    // `scripts/check-release` runs all ignored tests without an account. So this is not a skip
-    // that it must allow.
-    let Ok(url) = std::env::var("LEASEHOLD_TEST_BUCKET") else {
-        return eprintln!("SKIPPED: set LEASEHOLD_TEST_BUCKET to the URL of a bucket");
-    };
+    let url = std::env::var("LEASEHOLD_TEST_BUCKET").expect("LEASEHOLD_TEST_BUCKET has the URL of a bucket");
     let url = with_prefix(&url, &format!("leasehold-test-{}", Environment::default().random_id()));
     let bucket = Bucket { url, imitation: None, runtime: Runtime::new().unwrap() };
     bucket.check_lock(8, 20);

@@ -8,9 +8,10 @@ use leasehold::{
     memory::Memory,
     safety::InternalFolder,
 };
-use leasehold_conformance::{ContentVersions, Effort};
+use leasehold_conformance::ContentVersions;
 use leasehold_fault_proxy::{ErrorResponse, Fault, FaultProxy, RecordedRequest, RequestMatcher};
 use leasehold_s3_server::{S3Server, ServerHandle};
+use leasehold_testkit::effort;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use walkdir::WalkDir;
@@ -145,9 +146,11 @@ impl Site {
         self.reset(&before);
         self.run(command).expect(0);
         let (expected, requests) = (self.result(), self.proxy.requests());
-        let (mut unknown, mut runs) = (BTreeSet::new(), 0);
-        let chosen = Vec::from_iter(requests.iter().enumerate().filter(|it| is_chosen(command, it.1, it.0)));
-        for &(index, request) in &chosen {
+        let (mut unknown, mut chosen, mut runs) = (BTreeSet::new(), 0, 0);
+        // The test of the server is the same for each command.
+        let all = requests.iter().enumerate().filter(|it| command == IMPORT || !is_test_of_server(it.1));
+        for (index, request) in effort::cells(all, |_, (index, request)| is_sampled(request, *index)) {
+            chosen += 1;
             // The order of concurrent requests varies, so only those of the same kind are counted.
             let mut kind = RequestMatcher::method(request.method.as_str());
             if request.method == "GET" {
@@ -174,7 +177,7 @@ impl Site {
                 }
             }
         }
-        assert!(runs >= chosen.len(), "{command}: {runs} failures of {} requests", chosen.len());
+        assert!(runs >= chosen, "{command}: {runs} failures of {chosen} requests");
         println!("{command}: {} requests, {runs} runs", requests.len());
         Vec::from_iter(unknown)
     }
@@ -184,15 +187,14 @@ fn is_list(request: &RecordedRequest) -> bool {
     request.query.as_ref().is_some_and(|query| query.contains("list-type"))
 }
 
-/// Returns whether the request number `index` is to fail. Light effort takes every seventh read:
-/// that shares no factor with the number of faults, so they still take turns.
-fn is_chosen(command: &str, request: &RecordedRequest, index: usize) -> bool {
-    let is_sampled = Effort::from_environment() == Effort::Full || index.is_multiple_of(7);
-    // The test of the server is the same for each command.
-    match request.path.contains("_leasehold/server/") {
-        true => command == IMPORT && is_sampled,
-        false => !request.method.is_safe() || is_sampled,
-    }
+fn is_test_of_server(request: &RecordedRequest) -> bool {
+    request.path.contains("_leasehold/server/")
+}
+
+/// Returns whether the request number `index` fails with light effort: each write of the command,
+/// and each seventh other one. That shares no factor with the number of faults, so they take turns.
+fn is_sampled(request: &RecordedRequest, index: usize) -> bool {
+    index.is_multiple_of(7) || !request.method.is_safe() && !is_test_of_server(request)
 }
 
 /// Returns the faults for the request number `index`. With light effort, they take turns.
@@ -209,10 +211,10 @@ fn faults(request: &RecordedRequest, index: usize) -> Vec<Fault> {
     if is_write || is_list(request) {
         faults.push(Fault::Reject(ErrorResponse::new(200, "InternalError", "Try again.")));
     }
-    match Effort::from_environment() {
-        Effort::Full => faults,
-        _ if is_write => vec![faults[0].clone(), faults[1 + index % (faults.len() - 1)].clone()],
-        _ => vec![faults[index % faults.len()].clone()],
+    match effort::is_full() {
+        true => faults,
+        false if is_write => vec![faults[0].clone(), faults[1 + index % (faults.len() - 1)].clone()],
+        false => vec![faults[index % faults.len()].clone()],
     }
 }
 

@@ -4,5 +4,6 @@
 
 mod faults;
 mod forwarding;
+mod planted_bugs;
 mod support;
 mod tcp_relay;

@@ -4,8 +4,9 @@ use std::{net::Ipv6Addr, time::Duration};
 
 use foca::{Member, Message};
 use leasehold_coordination::membership::MemberState::{Alive, Dead};
+use leasehold_testkit::effort;
 
-use super::simulation::{Simulation, Transmission, effort, name, seconds, seeds};
+use super::simulation::{Simulation, Transmission, name, seconds, seeds};
 use crate::{
     identity::{Details, Identity, MAX_METADATA_BYTES, Profile, Start, Version, hash_name},
     seal::{Keys, MAX_CONTENT_BYTES, MAX_DATAGRAM_BYTES},
@@ -56,7 +57,7 @@ fn random_content_changes_nothing_even_with_the_key() {
     let mut cluster = Simulation::joined(3, 0);
     let before = (cluster.machine(0).view(cluster.now), cluster.hosts[0].sent_datagrams);
     let mut random = fastrand::Rng::with_seed(0);
-    for _ in 0..effort(10_000, 100_000) {
+    for _ in 0..effort::choose(10_000, 100_000) {
         let mut content = vec![0; random.usize(1..MAX_CONTENT_BYTES)];
         random.fill(&mut content);
         content[0] %= 4;
@@ -70,7 +71,7 @@ fn damaged_content_never_causes_a_panic() {
     let mut cluster = Simulation::joined(5, 0);
     let traffic = record_traffic(&mut cluster);
     let mut random = fastrand::Rng::with_seed(0);
-    for _ in 0..effort(10_000, 100_000) {
+    for _ in 0..effort::choose(10_000, 100_000) {
         let mut transmission = random.choice(&traffic).unwrap().clone();
         let content = &mut transmission.content;
         let position = random.usize(..content.len());

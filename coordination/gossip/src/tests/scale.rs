@@ -1,11 +1,12 @@
 //! Large clusters with 5 % loss: 1,000 nodes, or 250 with light effort.
 
 use leasehold_coordination::membership::MemberState::{Alive, Dead};
+use leasehold_testkit::effort;
 
-use super::simulation::{Simulation, effort, seconds};
+use super::simulation::{Simulation, seconds};
 
 fn size() -> usize {
-    effort(250, 1000)
+    effort::choose(250, 1000)
 }
 
 #[test]

@@ -13,6 +13,7 @@ use leasehold_coordination::{
     Ttl,
     membership::{MemberState, MemberView},
 };
+use leasehold_testkit::effort;
 
 use crate::{
     identity::{Details, Identity, Profile, Start, Version, hash_name},
@@ -27,17 +28,9 @@ pub(super) const fn seconds(count: u64) -> Duration {
     Duration::from_secs(count)
 }
 
-/// Returns `full`, or `light` if `LEASEHOLD_EFFORT` says so.
-pub(super) fn effort<T>(light: T, full: T) -> T {
-    if std::env::var("LEASEHOLD_EFFORT").as_deref() == Ok("light") { light } else { full }
-}
-
 /// Returns the seeds of a test with small clusters.
-pub(super) fn seeds() -> Range<u64> {
-    match std::env::var("LEASEHOLD_SEED") {
-        Ok(seed) => seed.parse().map(|seed| seed..seed + 1).unwrap(),
-        Err(_) => 0..effort(2, 20),
-    }
+pub(super) fn seeds() -> impl Iterator<Item = u64> {
+    effort::seeds(0, 2, 20)
 }
 
 pub(super) fn name(host: usize) -> String {

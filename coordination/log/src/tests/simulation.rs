@@ -2,11 +2,12 @@
 //!
 //! A seed determines the whole run. `LEASEHOLD_SEED` repeats one.
 
-use std::{collections::BTreeMap, env, future::ready, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, future::ready, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use leasehold_coordination::Token;
 use leasehold_core::{Bytes, ErrorKind, Result};
+use leasehold_testkit::effort;
 use parking_lot::Mutex;
 use tokio::{
     task::JoinSet,
@@ -230,19 +231,18 @@ fn run(seed: u64, mode: Mode) -> Arc<World> {
 }
 
 fn run_all(mode: Mode) {
-    if let Ok(seed) = env::var("LEASEHOLD_SEED") {
-        run(seed.parse().unwrap(), mode);
-        return;
-    }
-    let seeds = if env::var("LEASEHOLD_EFFORT").is_ok_and(|effort| effort == "light") { 48 } else { 96 };
     // Such a run takes longer, and shares most of its code with the others.
-    let seeds = if mode == Mode::Blocks { seeds / 4 } else { seeds };
-    let (mut acknowledged, mut recreated, mut void) = (0, 0, 0);
-    for world in (0..seeds).map(|seed| run(seed, mode)) {
+    let light = if mode == Mode::Blocks { 12 } else { 48 };
+    let (mut seeds, mut acknowledged, mut recreated, mut void) = (0, 0, 0, 0);
+    for world in effort::seeds(0, light, 2 * light).map(|seed| run(seed, mode)) {
+        seeds += 1;
         acknowledged +=
             world.calls.lock().iter().filter(|call| matches!(call.result, Some(Ok(_)))).count() as u64;
         recreated += world.network.oracle.lock().recreated;
         void += world.network.oracle.lock().void_slots() as u64;
+    }
+    if effort::given_seed().is_some() {
+        return;
     }
     // The runs must contain what they are meant to test.
     assert!(acknowledged > 20 * seeds && recreated > seeds / 2, "{acknowledged} calls, {recreated} slots");

@@ -11,9 +11,7 @@ const HOSTS: [&str; 3] = ["a", "b", "c"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn counter_with_random_faults_loses_no_acknowledged_increment() {
-    let seed = fastrand::u64(..);
-    println!("seed {seed}");
-    let mut random = fastrand::Rng::with_seed(seed);
+    let mut random = fastrand::Rng::with_seed(leasehold_testkit::effort::seed());
     let hosts = Hosts::default();
     for host in HOSTS {
         let link =

@@ -3,9 +3,10 @@
 
 use std::{
     collections::BTreeMap,
-    ops::Range,
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
 };
+
+use leasehold_testkit::effort;
 
 use super::{
     executor::{DIRECTOR, Micros, Pause, SimulatedThread, Simulation},
@@ -13,7 +14,7 @@ use super::{
     network::{HolderEvidence, NetworkStats, Notifications},
     program::Workload,
 };
-use crate::{Leases, Node, testing::effort::rounds};
+use crate::{Leases, Node};
 
 /// The machines that run the workload by default. One more machine runs the final check.
 pub(super) const MACHINES: usize = 3;
@@ -42,6 +43,8 @@ pub(super) struct Scenario {
 pub(super) struct RunStats {
     pub(super) events: BTreeMap<&'static str, u64>,
     pub(super) unacknowledged_writes: u64,
+    /// The share of the scenario's seeds that have run, in tenths.
+    tenths_run: u64,
 }
 
 impl RunStats {
@@ -51,8 +54,8 @@ impl RunStats {
 
     /// Fails if an event was too rare, because the runs then prove little.
     pub(super) fn assert_happened(&self, events: &[&str]) {
-        if std::env::var_os("LEASEHOLD_SEED").is_none() {
-            let minimum = rounds(10);
+        if effort::given_seed().is_none() {
+            let minimum = self.tenths_run.max(1);
             let rare: Vec<_> = events.iter().filter(|event| self.count(event) < minimum).collect();
             assert!(
                 rare.is_empty() && self.unacknowledged_writes > minimum,
@@ -64,14 +67,15 @@ impl RunStats {
 
 impl Scenario {
     /// Runs the scenario with each of the [`seeds`].
-    pub(super) fn run_seeds(self, first: u64, count: u64) -> RunStats {
+    pub(super) fn run_seeds(self, first: u64, count: usize) -> RunStats {
         self.run_seeds_on(MACHINES, first, count)
     }
 
     /// Works like [`run_seeds`](Self::run_seeds), with the workload on this number of machines.
-    pub(super) fn run_seeds_on(self, machines: usize, first: u64, count: u64) -> RunStats {
+    pub(super) fn run_seeds_on(self, machines: usize, first: u64, count: usize) -> RunStats {
         let mut total = RunStats::default();
-        for seed in seeds(first, count) {
+        for (runs, seed) in (1..).zip(seeds(first, count)) {
+            total.tenths_run = 10 * runs / count as u64;
             let (stats, _) = self.run_on(machines, seed);
             for (event, count) in stats.events {
                 *total.events.entry(event).or_default() += count;
@@ -94,14 +98,8 @@ impl Scenario {
 }
 
 /// Returns `count` seeds, or a tenth of them without full effort.
-///
-/// `LEASEHOLD_SEED` selects a single seed, and `LEASEHOLD_SEEDS` another number of seeds.
-pub(super) fn seeds(first: u64, count: u64) -> Range<u64> {
-    let variable = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
-    match variable("LEASEHOLD_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => first..first + variable("LEASEHOLD_SEEDS").unwrap_or_else(|| rounds(count)),
-    }
+pub(super) fn seeds(first: u64, count: usize) -> impl Iterator<Item = u64> {
+    effort::seeds(first, count.div_ceil(10), count)
 }
 
 /// Runs `root` on the kind of store that the seed selects. Prints the last events if it fails.
@@ -129,7 +127,7 @@ pub(super) fn run_seed(
         resume_unwind(panic);
     }
     let events = std::mem::take(&mut simulation.invariants().lock().events);
-    RunStats { events, unacknowledged_writes }
+    RunStats { events, unacknowledged_writes, ..RunStats::default() }
 }
 
 /// Controls one run: starts the workloads, injects faults, repairs them, and starts the final

@@ -483,10 +483,7 @@ async fn batch_of_gets_uses_disk() {
 /// evicted. Each read must return the current value.
 #[tokio::test]
 async fn random_reads_through_two_processes_are_current() {
-    let seed = std::env::var("LEASEHOLD_SEED").ok().and_then(|seed| seed.parse().ok());
-    let seed = seed.unwrap_or_else(|| fastrand::u64(..));
-    println!("LEASEHOLD_SEED={seed}");
-    let mut random = fastrand::Rng::with_seed(seed);
+    let mut random = fastrand::Rng::with_seed(leasehold_testkit::effort::seed());
     let test = DiskSetup::new();
     let processes = [(); 2].map(|()| test.open_with_disk(revalidate(), test.disk.clone(), 150 << 10));
     let mut values = vec![Vec::new(); 6];

@@ -11,9 +11,10 @@ pub(super) const DIRECTORY: &str = "LEASEHOLD_TEST_DIRECTORY";
 /// The prefix of lines for the parent. The test harness writes other lines to the same pipe.
 pub(super) const LINE_PREFIX: &str = "@ ";
 
-/// Returns the role of this process and the directory of the store, or `None` in a normal test run.
-pub fn role() -> Option<(String, PathBuf)> {
-    Some((env::var(ROLE).ok()?, env::var_os(DIRECTORY)?.into()))
+/// Returns the role of this process and the directory of the store.
+pub fn role() -> (String, PathBuf) {
+    let variable = |name| env::var(name).expect("another test has started this process");
+    (variable(ROLE), variable(DIRECTORY).into())
 }
 
 /// Sends a line to the parent in a single write.

@@ -102,10 +102,7 @@ impl Acknowledged {
 
 /// Kills writers at random times. At the end, `check_files` is called while two handles are open.
 pub async fn check_killed_writers(open: impl AsyncFn(&Path) -> Store, check_files: fn(&Path)) {
-    let seed = std::env::var("LEASEHOLD_SEED").ok().and_then(|text| text.parse().ok());
-    let seed: u64 = seed.unwrap_or_else(|| fastrand::u64(..));
-    println!("set LEASEHOLD_SEED={seed} to repeat the times of the kills");
-    let mut random = fastrand::Rng::with_seed(seed);
+    let mut random = fastrand::Rng::with_seed(crate::effort::seed());
     let directory = TempDir::new().expect("a temporary directory can be made");
     let (store, lines, mut acknowledged_calls) =
         (open(directory.path()).await, Lines::default(), Acknowledged::default());

@@ -57,7 +57,7 @@ impl Process {
     pub fn start(role: &str, directory: &Path, number: usize, lines: &Lines) -> Self {
         let binary = env::current_exe().expect("this binary has a path");
         let mut child = Command::new(binary)
-            .args(["child_entry", "--exact", "--nocapture"])
+            .args(["child_entry", "--exact", "--ignored", "--nocapture"])
             .env(ROLE, role)
             .env(DIRECTORY, directory)
             .stdin(Stdio::piped())

@@ -137,8 +137,7 @@ async fn simulate(seed: u64) {
 
 #[tokio::test(start_paused = true)]
 async fn jobs_keep_their_order_and_none_is_lost() {
-    let seeds = if std::env::var("LEASEHOLD_EFFORT").is_ok_and(|effort| effort == "full") { 100 } else { 4 };
-    for seed in 0..seeds {
+    for seed in leasehold_testkit::effort::seeds(0, 4, 100) {
         println!("seed {seed}");
         simulate(seed).await;
     }

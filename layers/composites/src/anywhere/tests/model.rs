@@ -4,8 +4,9 @@
 //! writes. A partition or a killed writer is a merge that does not happen. One record can be saved:
 //! it arrives late at any region, or replaces that of its own region as an old copy.
 
-use std::{collections::BTreeMap, env};
+use std::collections::BTreeMap;
 
+use leasehold_testkit::effort;
 use stateright::{Checker, Model, Property};
 
 use super::world::NAMES;
@@ -175,9 +176,8 @@ fn model_keeps_all_promises() {
     let clocks_go_back = [(30, false), (20, true), (10, false)];
     let clocks_stand_still = [(10, false), (10, false), (10, true)];
     let one_clock_is_ahead = [(10, false), (30, false), (20, true)];
-    let is_light = env::var("LEASEHOLD_EFFORT").is_ok_and(|effort| effort == "light");
     let scripts = [clocks_go_back, clocks_stand_still, one_clock_is_ahead];
-    for script in scripts.into_iter().take(if is_light { 1 } else { scripts.len() }) {
+    for script in effort::first(1, scripts) {
         let result = AnywhereModel(script).checker().spawn_bfs().join();
         if let Some(path) = result.discoveries().into_values().next() {
             let promise = path.last_state().violation();

@@ -1,9 +1,10 @@
 //! The real store in three regions, with partitions, wrong clocks, kills, and lost and late writes.
 
-use std::{collections::BTreeSet, env, time::Duration};
+use std::{collections::BTreeSet, time::Duration};
 
 use leasehold_core::Version;
 use leasehold_layers::{Fault, FaultInjection, OperationKind};
+use leasehold_testkit::effort;
 use tokio::time::sleep;
 
 use super::world::{HOUR, NAMES, Process, World};
@@ -146,14 +147,10 @@ async fn state(process: &Process) -> Option<(Version, String)> {
 
 #[tokio::test(start_paused = true)]
 async fn regions_with_faults_converge_and_lose_nothing() {
-    let is_light = env::var("LEASEHOLD_EFFORT").is_ok_and(|effort| effort == "light");
-    let seeds = match env::var("LEASEHOLD_SEED") {
-        Ok(seed) => seed.parse().map(|seed| seed..=seed).unwrap(),
-        Err(_) => 1..=if is_light { 30 } else { 300 },
-    };
-    let mut siblings = 0;
-    for seed in seeds.clone() {
+    let (mut runs, mut siblings) = (0, 0);
+    for seed in effort::seeds(1, 30, 300) {
         siblings += Box::pin(Simulation::run(seed)).await;
+        runs += 1;
     }
-    assert!(siblings >= seeds.count() / 4, "only {siblings} losers, so few writes were concurrent");
+    assert!(siblings >= runs / 4, "only {siblings} losers, so few writes were concurrent");
 }
