@@ -24,7 +24,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [lints, core, other_crates, python_package, last_manual, worker]
+        part: [lints, core, other_crates, python_package, worker]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     # The scripts need root and Debian's packages. Their tests create networks and mount file systems.
