@@ -11,8 +11,8 @@ use leasehold::{
     Limits, Result, Store,
     fs::Fs,
     layers::{
-        Batch, Cache, Codec, Compress, Encrypt, FaultInjection, KeyRing, Limit, Metrics, Namespace,
-        Partitioned, Retry, Timeout, Trace, Verify, partitioned::MoveOptions,
+        Batch, Cache, Codec, Compress, Encrypt, Fault, FaultInjection, KeyRing, Limit, Metrics, Namespace,
+        OperationKind, Partitioned, Retry, Timeout, Trace, Verify, partitioned::MoveOptions,
     },
     memory::Memory,
     s3::S3,
@@ -158,11 +158,14 @@ layers! {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn stack_conforms_on_a_directory_that_loses_requests() {
-    let faults = FaultInjection::seeded(leasehold_testkit::effort::seed()).lose_request(0.002);
+    // Random faults would also hit calls that `Retry` must not repeat, such as ordered batches.
+    let faults = FaultInjection::new();
+    faults.next(OperationKind::Put, Fault::LoseRequest);
+    faults.next(OperationKind::Get, Fault::LoseRequest);
     let lossy = faults.clone();
     let subject = directory().layered("lost requests", move |store| Ok(store.layer(lossy.clone())));
     check(complete_stack::with_layer(subject), options().effort(Effort::Light)).await;
-    assert!(faults.injected().lost_requests > 0);
+    assert_eq!(faults.injected().lost_requests, 2);
 }
 
 /// A namespace needs its own test, because it reduces the maximum length of keys.
