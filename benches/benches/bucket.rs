@@ -156,10 +156,14 @@ fn compare_folders(runtime: &Runtime) -> bool {
     let ObjectStoreClient(objects) = object_store(&endpoint);
     let repeat = |lists, count: &dyn Fn() -> usize| (0..lists).for_each(|_| assert_eq!(count(), 200));
     let level = || runtime.block_on(store.list("").delimiter('/').allow_empty_prefixes().into_future());
-    let folders = || runtime.block_on(objects.list_with_delimiter(None));
+    let folders = || {
+        let folders = runtime.block_on(objects.list_with_delimiter(None)).unwrap().common_prefixes;
+        // The test of the server has left its record.
+        folders.iter().filter(|folder| folder.as_ref() != "_leasehold").count()
+    };
     Comparison::new("a list of 200 folders of 300 keys", 20, 1)
         .contender("leasehold", |lists, _| repeat(lists, &|| level().unwrap().len()))
-        .contender("object_store", |lists, _| repeat(lists, &|| folders().unwrap().common_prefixes.len()))
+        .contender("object_store", |lists, _| repeat(lists, &folders))
         .goal("object_store", Metric::Rate, 1.0 / 1.5)
         .run()
 }
