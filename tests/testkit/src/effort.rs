@@ -46,7 +46,7 @@ pub fn seeds(first: u64, light: usize, full: usize) -> impl Iterator<Item = u64>
     until_time_limit("seeds", light, (first..first + count).collect())
 }
 
-/// Returns the first `light` cases. With the full effort, returns further ones until the time limit.
+/// Returns the first `light` cases, and with the full effort further ones until the time limit.
 pub fn first<T>(light: usize, cases: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
     until_time_limit("cases", light, cases.into_iter().take(choose(light, usize::MAX)).collect())
 }

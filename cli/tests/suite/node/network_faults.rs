@@ -91,7 +91,7 @@ const FAULTS: [Fault; 8] = [
     Fault::Removed,
 ];
 
-/// The sample of the light effort. Member 0 has created the group, so the first fault hits the leader.
+/// The sample of the light effort. Member 0 has created the group, so it is the first leader.
 const LIGHT_FAULTS: [(Fault, usize); 3] = [(Fault::CutOff, 0), (Fault::CannotSend, 1), (Fault::Delayed, 2)];
 
 /// Returns the other members.
