@@ -180,18 +180,27 @@ async fn swaps_that_fail_wait_for_no_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn outage_ends_all_waiters_after_one_more_read() {
+async fn outage_ends_all_waiters_after_two_failed_requests() {
     for kind in [OperationKind::Get, OperationKind::Put] {
         let Client { store, faults, calls } = far();
         faults.times(100, kind, Fault::LoseReply);
         let results = join_all((0..64).map(|_| add_one(&store, "k"))).await;
         let errors = Vec::from_iter(results.into_iter().map(Result::unwrap_err));
         assert!(errors.iter().all(|error| error.is_outage()));
-        // Only the caller whose write was sent has an unknown outcome.
+        // Only the callers whose writes were sent have an unknown outcome.
         let unknown = errors.iter().filter(|error| error.is_indeterminate()).count();
-        let puts = u64::from(kind == OperationKind::Put);
-        assert_eq!((unknown as u64, calls.snapshot().total()), (puts, 2 + puts));
+        let expected = if kind == OperationKind::Put { (2, 5) } else { (0, 2) };
+        assert_eq!((unknown, calls.snapshot().total()), expected);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_failed_write_fails_no_other_update() {
+    let Client { store, faults, .. } = far();
+    faults.times(1, OperationKind::Put, Fault::LoseReply);
+    let results = join_all((0..100).map(|_| add_one(&store, "k"))).await;
+    assert_eq!(results.iter().filter(|result| result.is_err()).count(), 1);
+    assert_eq!(text(&store, "k").await.unwrap(), "100");
 }
 
 #[tokio::test(start_paused = true)]

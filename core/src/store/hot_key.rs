@@ -33,8 +33,9 @@ pub(super) struct HotKey {
     requests: u64,
     /// The number and the result of the last request, if waiters can use it.
     last: Option<(u64, Result<Stored>)>,
-    /// The number of the last write if it has met an outage, and the error for the writers behind
-    /// it.
+    /// Whether the last write has met an outage.
+    has_failed: bool,
+    /// The number and the error of the last write, if it and the one before have met an outage.
     failed_write: Option<(u64, Error)>,
     /// The writes that increments can still join, for each sign.
     open: [Option<(Total, WeakShared<Write>)>; 2],
@@ -85,11 +86,14 @@ impl Caller {
     pub(super) async fn write<T>(&mut self, request: impl Future<Output = Result<T>>) -> Result<T> {
         let result = self.send(request, |_| None).await;
         let outage = result.as_ref().err().filter(|error| error.is_outage() && !error.is_conflict());
-        self.place.shared(|key| key.failed_write = outage.map(|error| (self.seen, error.clone())));
+        self.place.shared(|key| {
+            key.failed_write = outage.filter(|_| key.has_failed).map(|error| (self.seen, error.clone()));
+            key.has_failed = outage.is_some();
+        });
         result
     }
 
-    /// Fails if a write has met an outage while this caller waited.
+    /// Fails if a second write in a row has met an outage while this caller waited.
     ///
     /// Otherwise each waiter would wait for the timeouts of all before it.
     pub(super) fn check_earlier_write(&self) -> Result<()> {
