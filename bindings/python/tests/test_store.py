@@ -202,3 +202,11 @@ def test_transaction_refuses_a_fenced_value() -> None:
         held.fenced("data").put("key", b"value")
     with pytest.raises(InvalidInput, match="read_unfenced"):
         store.transaction(lambda tx: tx.get("data/key"))
+
+
+def test_update_that_raises_ends_its_turn_at_once(store: Store) -> None:
+    with pytest.raises(ZeroDivisionError) as raised:
+        store.update("key", lambda _: bytes(1 // 0))
+    # While the exception keeps its attempts alive, each other update of the key waits.
+    kept = [type(it).__name__ for entry in raised.traceback for it in entry.frame.f_locals.values()]
+    assert "Attempts" not in kept

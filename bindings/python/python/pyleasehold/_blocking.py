@@ -203,9 +203,13 @@ class _Values:
         """
         attempts = self._values().update(key)
         old = new = None
-        while attempt := wait(attempts.next(True, new)):
-            (old,) = attempt
-            new = change(old)
+        try:
+            while attempt := wait(attempts.next(True, new)):
+                (old,) = attempt
+                new = change(old)
+        finally:
+            # A traceback keeps the local variables, and this one has the turn of the key.
+            del attempts
         return old if new is None else new
 
     def transaction(self, body: Callable[[Transaction], T]) -> T:

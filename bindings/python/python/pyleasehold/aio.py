@@ -215,9 +215,13 @@ class _Values:
         """
         attempts = self._values().update(key)
         old = new = None
-        while attempt := await run(attempts.next(True, new)):
-            (old,) = attempt
-            new = change(old)
+        try:
+            while attempt := await run(attempts.next(True, new)):
+                (old,) = attempt
+                new = change(old)
+        finally:
+            # A traceback keeps the local variables, and this one has the turn of the key.
+            del attempts
         return old if new is None else new
 
     async def transaction(self, body: Callable[[Transaction], Awaitable[T]]) -> T:
