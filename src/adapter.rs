@@ -17,8 +17,8 @@ use leasehold_core::StorageAdapter;
 pub use leasehold_core::{
     Backend, BatchStep, HasKey, MAX_COUNTER_BYTES, MAX_STORED_KEY_BYTES, Notifier, Part, PartReader,
     PatternMap, ProcessRegistration, ProcessRegistry, ReadBack, RetryDelay, RetryTimer, Routine, SendOutcome,
-    WatchRegistry, WriteError, WriteResolver, WriteStep, all_or_none, apply_delta, batch_by_key,
-    check_received, check_size, encode_unique_counter, increment_with_cas, is_loopback, job,
+    UploadProgress, WatchRegistry, WriteError, WriteResolver, WriteStep, all_or_none, apply_delta,
+    batch_by_key, check_received, check_size, encode_unique_counter, increment_with_cas, is_loopback, job,
     list_level_with_sizes, list_with_sizes, pair_lists, validate_batch,
 };
 #[cfg(unix)]

@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::{Error, ErrorKind, Result, limits::MAX_ATTRIBUTES_BYTES};
 
-/// The names that [`Attributes::for_new_content`] removes.
+/// The names that [`Attributes::for_new_content`] removes. The schema for PostgreSQL repeats them.
 const OF_CONTENT: [&str; 9] = [
     "goog-reserved-file-mtime",
     "mc-attrs",

@@ -123,9 +123,11 @@ struct Inode {
     number: Option<u64>,
     /// The birth time in nanoseconds since 1970.
     born: Option<NonZeroU64>,
+    /// The ids of the cluster and of the table, which a database has in place of an inode.
+    database: [Option<NonZeroU64>; 2],
 }
 
-const NO_INODE: Inode = Inode { number: None, born: None };
+const NO_INODE: Inode = Inode { number: None, born: None, database: [None; 2] };
 
 impl PartialEq for Inode {
     fn eq(&self, _: &Self) -> bool {
@@ -307,7 +309,21 @@ impl Capabilities {
     pub fn with_inode(self, number: Option<u64>, born: Option<SystemTime>) -> Self {
         let born = born.and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok());
         let born = born.and_then(|age| NonZeroU64::new(age.as_nanos().try_into().ok()?));
-        Self { inode: Inode { number, born }, ..self }
+        Self { inode: Inode { number, born, ..NO_INODE }, ..self }
+    }
+
+    /// Sets the ids by which a store that was loaded from a dump is recognised as a clone.
+    ///
+    /// The server must choose them when the cluster or the table is created, and keep them in a
+    /// failover. An id that is `None` or 0 is unknown, and is not compared.
+    #[must_use]
+    pub fn with_database_ids(self, cluster: Option<u64>, table: Option<u64>) -> Self {
+        let database = [cluster, table].map(|id| NonZeroU64::new(id?));
+        Self { inode: Inode { database, ..NO_INODE }, ..self }
+    }
+
+    pub(crate) fn database_ids(&self) -> [Option<u64>; 2] {
+        self.inode.database.map(|id| id.map(NonZeroU64::get))
     }
 
     pub(crate) const fn inode(&self) -> Option<u64> {

@@ -7,9 +7,9 @@ use futures_util::{
     future::join_all,
     stream::{self, Stream, StreamExt},
 };
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::Capabilities;
+use crate::{Capabilities, Object, Result};
 
 /// The number of keys that a job copies between several stores at the same time.
 pub const MAX_CONCURRENT_KEYS: usize = 32;
@@ -21,6 +21,9 @@ const MAX_BYTES: usize = 128 << 20;
 ///
 /// Some stores hold a larger value whole. A job then has two of them in memory.
 const MAX_VALUE_BYTES: u64 = 56 << 20;
+
+/// The bytes by which a value can exceed its reservation. So small values never wait twice.
+const MAX_UNRESERVED_BYTES: u32 = 256 << 10;
 
 /// Returns the number of keys of one store on which a job works at the same time.
 ///
@@ -44,8 +47,44 @@ impl Memory {
     ///
     /// Take the size from a list, because some stores return the whole value at once. A caller
     /// that has a reservation must not wait for a second one.
-    pub async fn reserve(&self, bytes: u64) -> impl Send + Sync + '_ {
-        self.0.acquire_many(bytes.min(MAX_VALUE_BYTES) as u32).await.expect("the semaphore is never closed")
+    pub async fn reserve(&self, bytes: u64) -> Reservation<'_> {
+        let permit = self.0.acquire_many(bytes.min(MAX_VALUE_BYTES) as u32).await;
+        Reservation { memory: self, permit: permit.expect("the semaphore is never closed") }
+    }
+}
+
+/// The part of a [`Memory`] for one value. Dropping it frees that part.
+#[derive(Debug)]
+pub struct Reservation<'a> {
+    memory: &'a Memory,
+    permit: SemaphorePermit<'a>,
+}
+
+impl Reservation<'_> {
+    /// Grows to the size of the value that was `read`, and returns that value.
+    ///
+    /// A list has the size after compression. If the value does not fit yet, it is dropped, and
+    /// read `again` later. Otherwise it would keep its buffers and its connection during the wait.
+    ///
+    /// # Errors
+    /// The error of `again`.
+    pub async fn fit<F: Future<Output = Result<Option<Object>>>>(
+        &mut self,
+        mut read: Option<Object>,
+        again: impl Fn() -> F,
+    ) -> Result<Option<Object>> {
+        while let Some(size) = read.as_ref().map(|it| it.metadata.size).filter(|size| !self.try_grow(*size)) {
+            drop((read, self.permit.split(self.permit.num_permits())));
+            *self = self.memory.reserve(size).await;
+            read = Box::pin(again()).await?;
+        }
+        Ok(read)
+    }
+
+    fn try_grow(&mut self, size: u64) -> bool {
+        let missing = (size.min(MAX_VALUE_BYTES) as u32).saturating_sub(self.permit.num_permits() as u32);
+        missing <= MAX_UNRESERVED_BYTES
+            || self.memory.0.try_acquire_many(missing).map(|more| self.permit.merge(more)).is_ok()
     }
 }
 
@@ -67,6 +106,26 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
+
+    #[test]
+    fn value_above_its_reservation_waits_and_is_read_again() {
+        let memory = Memory::default();
+        let value = |version: &str| {
+            let metadata = crate::Metadata::new(crate::Version::new(version), MAX_VALUE_BYTES);
+            Some(Object::new(metadata, 0..0, crate::Body::from("")))
+        };
+        let fit = async || {
+            let mut reservation = memory.reserve(1_000).await;
+            let read = reservation.fit(value("first"), || async { Ok(value("again")) }).await;
+            (reservation, read.unwrap().unwrap().metadata.version.to_string())
+        };
+        let admitted = [(); 2].map(|()| fit().now_or_never().unwrap());
+        assert!(admitted.iter().all(|(_, version)| version == "first"));
+        let mut third = std::pin::pin!(fit());
+        assert!(third.as_mut().now_or_never().is_none());
+        drop(admitted);
+        assert_eq!(third.now_or_never().unwrap().1, "again");
+    }
 
     #[test]
     fn memory_admits_two_large_values_beside_small_ones() {

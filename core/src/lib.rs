@@ -102,7 +102,7 @@ pub use middleware::Middleware;
 pub use namespace::Namespace;
 pub use object::{Entry, GetResult, Metadata, Object, Version};
 pub use omitted_names::OmittedNames;
-pub use options::{DeleteOptions, GetOptions, ListOptions, Precondition, PutOptions};
+pub use options::{DeleteOptions, GetOptions, ListOptions, Precondition, PutOptions, UploadProgress};
 pub use pair_lists::{HasKey, pair_lists};
 pub use part_reader::{Part, PartReader};
 pub use pattern_map::PatternMap;

@@ -1,5 +1,7 @@
 //! The options of reads, writes, deletes and lists, and the precondition of a write.
 
+use std::{fmt, panic::AssertUnwindSafe, sync::Arc};
+
 use crate::{Attributes, ByteRange, Error, Key, OmittedNames, Prefix, Result, Version};
 
 /// A condition that must hold for a write to be applied.
@@ -116,6 +118,32 @@ pub struct PutOptions {
     /// with one list, which can be a minute old.
     #[doc(hidden)]
     pub is_of_job: bool,
+    /// The receiver of the progress of a large value. An adapter may ignore it.
+    pub progress: Option<UploadProgress>,
+}
+
+/// A function that an adapter calls whenever its connection has taken a part of a value.
+///
+/// An adapter reads a body far ahead, so the body does not show whether an upload hangs.
+#[derive(Clone)]
+pub struct UploadProgress(Arc<AssertUnwindSafe<Box<dyn Fn() + Send + Sync>>>);
+
+impl UploadProgress {
+    /// Wraps a function, which must not block.
+    pub fn new(report: impl Fn() + Send + Sync + 'static) -> Self {
+        Self(Arc::new(AssertUnwindSafe(Box::new(report))))
+    }
+
+    /// Calls the function.
+    pub fn report(&self) {
+        (self.0.0)();
+    }
+}
+
+impl fmt::Debug for UploadProgress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("UploadProgress")
+    }
 }
 
 impl PutOptions {

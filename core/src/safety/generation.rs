@@ -165,10 +165,13 @@ impl Pair {
             .await
     }
 
-    async fn raise(&mut self, Standing { seen, is_unrecorded, .. }: Standing, replace: bool) -> Result<()> {
+    async fn raise(&mut self, standing: Standing, replace: bool) -> Result<()> {
+        let Standing { seen, is_unrecorded, is_clone, .. } = standing;
         let (decider, target) = (self.decider.ensure_id().await?, self.target.ensure_id().await?);
         if is_unrecorded {
             self.decider.origin().record_if_absent().await?;
+        } else if !is_clone {
+            self.decider.origin().add_database_ids().await?;
         }
         let mut generation = 0;
         let raise = |stored: Option<Record>| {

@@ -199,9 +199,13 @@ impl Records {
 
     async fn record_origin(self) -> Result<Identity> {
         let mut descent = self.descent().await?;
-        if descent == Descent::Unrecorded {
-            self.origin().record_if_absent().await?;
-            descent = Descent::Original { token: String::new() };
+        match descent {
+            Descent::Unrecorded => {
+                self.origin().record_if_absent().await?;
+                descent = Descent::Original { token: String::new() };
+            }
+            Descent::Original { .. } => self.origin().add_database_ids().await?,
+            Descent::Clone { .. } => {}
         }
         Ok(Identity { id: self.id, descent })
     }

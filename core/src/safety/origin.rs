@@ -17,6 +17,9 @@ const STAMP: &str = "origin-stamp-";
 const INODE: &str = "inode";
 /// The attribute of that record with the birth time of such a store, in nanoseconds since 1970.
 const BORN: &str = "born";
+/// The attributes of that record with the [ids of a database](crate::Capabilities::with_database_ids).
+const CLUSTER: &str = "cluster";
+const TABLE: &str = "table";
 /// The attribute of that record with a hash of the name of the store.
 const PLACE: &str = "place";
 /// The attribute of that record with the time of the witness in a bucket, in seconds since 1970.
@@ -30,14 +33,14 @@ const TOKEN_BYTES: u64 = 32;
 ///
 /// A clone has the same content as its original. But in a directory, and wherever values are copied
 /// one by one, a copied value has another version. So the store has one value that never changes,
-/// the witness, and another one with its version. A copied database file keeps its versions, and so
-/// do hard links. So that record also has the inode and the birth time of the file or directory. A
-/// copied bucket lacks these attributes, or has another URL and another time of the witness. Above
-/// `Encrypt` or `Verify`, the name of a third value has these facts, except the birth time, for
-/// readers without that layer.
+/// the witness, and another one with its version. Database files, dumps and hard links keep their
+/// versions. So that record also has the inode and the birth time of the file or directory, or the
+/// ids of the database. A copied bucket lacks these attributes, or has another URL and another time
+/// of the witness. Above `Encrypt` or `Verify`, the name of a third value has the version, the inode
+/// and that time, for readers without that layer.
 ///
 /// Any other clone that keeps versions looks like the original. Examples are an image of a disk,
-/// and a dump of a database server.
+/// and a physical copy of a database server.
 #[derive(Clone, Debug)]
 pub struct Origin {
     store: Store,
@@ -118,7 +121,7 @@ impl Origin {
 
     /// Lets the original accept a rewritten witness until the next [`record`](Self::record).
     ///
-    /// Meanwhile, only a copied file or directory is recognised as a clone.
+    /// Meanwhile, only a copied file, directory or database is recognised as a clone.
     ///
     /// # Errors
     /// The error of the store.
@@ -228,6 +231,26 @@ impl Origin {
         }
     }
 
+    /// Adds the ids of the database to the record of an original, if it lacks them.
+    ///
+    /// Release 0.2.0 records none, and a user can lack the permission to read one.
+    pub(super) async fn add_database_ids(&self) -> Result<()> {
+        if self.store.capabilities().database_ids() == [None; 2] {
+            return Ok(());
+        }
+        let Some(record) = self.store.get(self.key(VERSION)).await? else { return Ok(()) };
+        let Metadata { attributes: recorded, version, .. } = record.metadata.clone();
+        let location = self.location(&record.metadata);
+        let is_new = |name| location.get(name).is_some() && recorded.get(name).is_none();
+        if self.is_another_file(&recorded) || !is_new(CLUSTER) && !is_new(TABLE) {
+            return Ok(());
+        }
+        match self.put_record(record.bytes().await?, location, Precondition::Matches(version)).await {
+            Err(error) if error.is_conflict() => Ok(()),
+            written => written,
+        }
+    }
+
     /// Works like [`record`](Self::record), with a new token that no other clone has.
     pub(super) async fn renew(&self) -> Result<()> {
         if self.has_stamps() {
@@ -243,10 +266,11 @@ impl Origin {
         format!("{:032x}", fnv1a(self.store.to_string().as_bytes()))
     }
 
-    /// Returns the attributes that identify the file or directory of the store, if they are known.
-    fn file(&self) -> [Option<(&'static str, String)>; 2] {
+    /// Returns the attributes that identify the file, directory or database, if they are known.
+    fn file(&self) -> [Option<(&'static str, String)>; 4] {
         let capabilities = self.store.capabilities();
-        [(INODE, capabilities.inode()), (BORN, capabilities.birth_time())]
+        let [cluster, table] = capabilities.database_ids();
+        [(INODE, capabilities.inode()), (BORN, capabilities.birth_time()), (CLUSTER, cluster), (TABLE, table)]
             .map(|(name, number)| Some((name, number?.to_string())))
     }
 
