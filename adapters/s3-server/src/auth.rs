@@ -29,21 +29,29 @@ use crate::query::Query;
 pub(crate) struct Authenticator {
     /// By access key. `None` accepts all requests, with or without a signature.
     credentials: Option<RwLock<HashMap<String, Arc<Credentials>>>>,
+    /// The buckets for the credentials that name none. Empty for all.
+    buckets: Vec<String>,
     region: Option<String>,
     environment: Environment,
 }
 
 impl Authenticator {
     /// Creates an authenticator. Without credentials, it accepts every request.
-    pub(crate) fn new(credentials: &[Credentials], region: Option<String>, environment: Environment) -> Self {
-        let credentials = (!credentials.is_empty()).then(|| RwLock::new(by_access_key(credentials)));
-        Self { credentials, region, environment }
+    pub(crate) fn new(
+        credentials: &[Credentials],
+        buckets: Vec<String>,
+        region: Option<String>,
+        environment: Environment,
+    ) -> Self {
+        let credentials =
+            (!credentials.is_empty()).then(|| RwLock::new(by_access_key(credentials, &buckets)));
+        Self { credentials, buckets, region, environment }
     }
 
     /// Replaces the credentials. Returns `false` if all requests are accepted, which cannot change.
     pub(crate) fn replace(&self, credentials: &[Credentials]) -> bool {
         let Some(known) = &self.credentials else { return false };
-        *known.write() = by_access_key(credentials);
+        *known.write() = by_access_key(credentials, &self.buckets);
         true
     }
 
@@ -135,8 +143,11 @@ impl fmt::Debug for Authenticator {
     }
 }
 
-fn by_access_key(credentials: &[Credentials]) -> HashMap<String, Arc<Credentials>> {
-    credentials.iter().map(|one| (one.access_key().to_owned(), Arc::new(one.clone()))).collect()
+fn by_access_key(credentials: &[Credentials], buckets: &[String]) -> HashMap<String, Arc<Credentials>> {
+    credentials
+        .iter()
+        .map(|one| (one.access_key().to_owned(), Arc::new(one.clone().or_only_buckets(buckets))))
+        .collect()
 }
 
 /// Reads the signature of version 4 from the `Authorization` header or the URL.

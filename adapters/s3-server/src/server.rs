@@ -126,7 +126,10 @@ impl S3Server {
         self
     }
 
-    /// Creates a bucket at startup, if it does not exist. Call it again to create several.
+    /// Serves this bucket, and creates it if it does not exist. Call it again to serve several.
+    ///
+    /// Credentials without [buckets of their own](Credentials::only_buckets) can use only these.
+    /// Without any, a client can create each bucket, and so read the whole store.
     pub fn bucket(mut self, name: impl Into<String>) -> Self {
         self.buckets.push(name.into());
         self
@@ -205,7 +208,12 @@ impl S3Server {
         builder.set_auth(Authorizer);
         builder.set_access(Authorizer);
         let environment = self.store.environment();
-        let authenticator = Authenticator::new(&self.credentials, self.region.clone(), environment.clone());
+        let authenticator = Authenticator::new(
+            &self.credentials,
+            self.buckets.clone(),
+            self.region.clone(),
+            environment.clone(),
+        );
         let host_names = HostNames::new(&self.domains);
         Ok((Endpoint::new(builder.build(), authenticator, host_names, environment), backend))
     }

@@ -21,6 +21,7 @@ use crate::{
     retry::RetryConfig,
     server::Server,
     sign::{self, CanonicalRequest, SigningCredentials},
+    write_history::KnownHistories,
     xml,
 };
 
@@ -56,6 +57,7 @@ pub(crate) struct S3Client {
     pub(crate) environment: Environment,
     /// Set when the bucket is known to exist.
     pub(crate) bucket_exists: AtomicBool,
+    pub(crate) histories: KnownHistories,
     /// `None` for AWS and R2, whose rules are documented.
     pub(crate) server: Option<Arc<Server>>,
 }
@@ -158,6 +160,7 @@ impl S3Client {
     ) -> Result<Response<ResponseBody>, SendError> {
         let http_request =
             self.http_request(request, payload_hash, credentials).map_err(SendError::NotSent)?;
+        let http_request = http_request.map(|body| body.reporting_to(request.progress.clone()));
         let response = self.http.send(http_request, self.timeout + request.extra_time).await?;
         response_ids::note(response.headers());
         // Some servers also send 304 if the precondition of a write fails. That is an error.
@@ -165,6 +168,9 @@ impl S3Client {
             && request.method == Method::GET
             && request.headers.contains_key(header::IF_NONE_MATCH);
         if response.status().is_success() || is_not_modified {
+            if let Some(key) = request.key.filter(|_| request.reads_value()) {
+                self.histories.note_read(key, response.headers());
+            }
             return Ok(response);
         }
         let (head, body) = response.into_parts();

@@ -210,6 +210,12 @@ impl ErrorResponse {
             || matches!(&*self.code, "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "InvalidToken")
     }
 
+    /// Returns whether the bucket has no free space.
+    pub(crate) fn is_full(&self) -> bool {
+        self.status == StatusCode::INSUFFICIENT_STORAGE
+            || matches!(&*self.code, "QuotaExceeded" | "XMinioStorageFull")
+    }
+
     /// Returns whether something else than S3 responded, such as a web server or a TLS port.
     fn is_foreign(&self) -> bool {
         let is_final = matches!(self.class(), ErrorClass::Permanent | ErrorClass::NoSuchKey);
@@ -264,7 +270,7 @@ impl ErrorResponse {
             ("EntityTooLarge", _) | (_, 413) => {
                 (ErrorKind::InvalidInput, "the value is larger than the server accepts".to_owned())
             }
-            ("QuotaExceeded" | "XMinioStorageFull", _) | (_, 507) => (
+            _ if self.is_full() => (
                 ErrorKind::StorageFull,
                 "the store is full; free some space, or use another store".to_owned(),
             ),

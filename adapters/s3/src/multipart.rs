@@ -12,7 +12,8 @@ use std::{
 use bytes::Bytes;
 use http::Method;
 use leasehold_core::{
-    Attributes, Error, ErrorKind, Key, Part, PartReader, Precondition, Result, Version, WriteError,
+    Error, ErrorKind, Key, Part, PartReader, Precondition, PutOptions, Result, UploadProgress, Version,
+    WriteError,
     transfer::{PartSizes, PendingAbort, send_parts},
 };
 use serde::Deserialize;
@@ -24,7 +25,7 @@ use crate::{
     headers,
     pending_write::{PendingWrite, insert_precondition},
     request::S3Request,
-    write_history::{WriteHistory, WriteId},
+    write_history::WriteId,
 };
 
 /// The time that a server may need to combine the parts before it responds. Some copy all of them.
@@ -36,6 +37,7 @@ pub(crate) struct MultipartUpload {
     key: Key,
     upload_id: String,
     write_id: WriteId,
+    progress: Option<UploadProgress>,
     aborts_on_drop: AtomicBool,
 }
 
@@ -47,17 +49,19 @@ struct InitiateMultipartUploadResult {
 
 impl MultipartUpload {
     /// Starts an upload.
-    pub(crate) async fn create(client: &Arc<S3Client>, key: &Key, attributes: &Attributes) -> Result<Self> {
+    pub(crate) async fn create(client: &Arc<S3Client>, key: &Key, options: &PutOptions) -> Result<Self> {
         let write_id = WriteId::random(&client.environment);
         let mut request = S3Request::new(Method::POST, Some(key));
         request.query = vec![("uploads", "")];
         request.is_transfer = true;
         request.headers.clone_from(&client.new_value_headers);
-        headers::insert_metadata(&mut request.headers, attributes, &write_id, &WriteHistory::default())?;
+        let history = client.histories.of(key, &options.precondition);
+        headers::insert_metadata(&mut request.headers, &options.attributes, &write_id, &history)?;
         let result: InitiateMultipartUploadResult =
             client.send_xml(&request, "InitiateMultipartUploadResult").await?;
         Ok(Self {
             client: client.clone(),
+            progress: options.progress.clone(),
             key: key.clone(),
             upload_id: result.upload_id,
             write_id,
@@ -94,7 +98,7 @@ impl MultipartUpload {
         let number_text = number.to_string();
         let mut request = S3Request::new(Method::PUT, Some(&self.key));
         request.query = vec![("partNumber", number_text.as_str()), ("uploadId", self.upload_id.as_str())];
-        request.body = content.clone();
+        (request.body, request.progress) = (content.clone(), self.progress.clone());
         request.is_transfer = true;
         // Buckets with Object Lock require a checksum. Unlike the newer algorithms, MD5 works on
         // all servers without a declaration at the start of the upload.

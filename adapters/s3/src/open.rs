@@ -20,6 +20,7 @@ use crate::{
     http::{HttpClient, Network},
     server::Server,
     store::{S3, Settings},
+    write_history::KnownHistories,
 };
 
 /// The smallest part that S3 accepts, except for the last one.
@@ -37,8 +38,7 @@ impl S3Builder {
         }
         let network = Arc::new(Network::new(self.connect_timeout).ca_bundle(profile.ca_bundle()));
         let custom_url = self.endpoint.clone().or_else(|| profile.endpoint_url("s3"));
-        let is_aws = custom_url.is_none();
-        let region = self.find_region(&profile, is_aws, &network).await?;
+        let region = self.find_region(&profile, custom_url.is_none(), &network).await?;
         let fips = self.fips.map_or_else(|| profile.uses_fips(), Ok)?;
         let endpoint = self.find_endpoint(&profile, &region, custom_url.as_deref(), fips)?;
         let cached =
@@ -71,7 +71,8 @@ impl S3Builder {
         }
         let host = endpoint.server.host().unwrap_or_default();
         let is_r2 = host.ends_with(".r2.cloudflarestorage.com");
-        let is_documented = is_aws || is_r2 || aws_host::is_s3(host, &region) || self.is_documented;
+        let is_aws = custom_url.is_none() || aws_host::is_s3(host, &region);
+        let is_documented = is_aws || is_r2 || self.is_documented;
         let server = Server::new(&endpoint, &self.test_prefix, self.check_nested_keys);
         let store = S3 {
             settings: Settings {
@@ -80,7 +81,7 @@ impl S3Builder {
                 has_late_keys: !is_aws,
                 max_value_bytes: self.max_value_bytes,
                 conditional_delete: self.conditional_delete.unwrap_or(is_aws),
-                conditional_multipart: self.conditional_multipart.unwrap_or(is_aws),
+                conditional_multipart: self.conditional_multipart.unwrap_or(is_aws || is_r2),
             },
             client: Arc::new(S3Client {
                 http,
@@ -93,6 +94,7 @@ impl S3Builder {
                 timeout: self.timeout,
                 environment: self.environment,
                 bucket_exists: AtomicBool::new(false),
+                histories: KnownHistories::default(),
                 server: (!is_documented).then(|| Arc::new(server)),
             }),
         };
@@ -194,6 +196,20 @@ fn bearer_header(token: &str) -> Result<HeaderValue> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn conditions_of_a_service_work_through_each_of_its_hosts() {
+        for (host, expected) in [
+            ("bucket.vpce-1.s3.eu-west-1.vpce.amazonaws.com", (true, true)),
+            ("account.r2.cloudflarestorage.com", (false, true)),
+            ("s3.example", (false, false)),
+        ] {
+            let builder = S3::bucket("photos").anonymous().region("eu-west-1");
+            // Opening sends no request.
+            let store = builder.endpoint(format!("https://{host}")).await.unwrap();
+            assert_eq!((store.settings.conditional_delete, store.settings.conditional_multipart), expected);
+        }
+    }
 
     #[tokio::test]
     async fn addressing_style_of_the_profile_applies_to_an_endpoint() {

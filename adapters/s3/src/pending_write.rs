@@ -98,7 +98,7 @@ impl<'a> PendingWrite<'a> {
         if history.newest_is(&self.id) {
             ReadBack::Own(version)
         } else if history.contains(&self.id) {
-            // The write was applied, and an increment replaced it since.
+            // The write was applied, and another one has replaced it since.
             ReadBack::Own(self.id.replaced_version())
         } else if *self.precondition == Precondition::Matches(version) {
             ReadBack::Expected

@@ -5,10 +5,7 @@ use leasehold_core::{
     Version, WriteError, transfer::PartSizes,
 };
 
-use crate::{
-    multipart::MultipartUpload, pending_write::PendingWrite, read, server::Write, store::S3,
-    write_history::WriteHistory,
-};
+use crate::{multipart::MultipartUpload, pending_write::PendingWrite, read, server::Write, store::S3};
 
 /// The largest value with a precondition on a server without exact conditional multipart uploads.
 /// Such a value must be in memory, because it is sent in one request.
@@ -67,15 +64,19 @@ impl S3 {
                  if the server's multipart uploads are exact, open the bucket with conditional_multipart"
             )));
         }
-        let upload = MultipartUpload::create(&self.client, key, &options.attributes).await?;
+        let upload = MultipartUpload::create(&self.client, key, options).await?;
         upload.finish(first, parts, sizes, &options.precondition).await
     }
 
     async fn put_in_one_request(&self, key: &Key, body: Bytes, options: &PutOptions) -> Result<Version> {
         let PutOptions { precondition, attributes, .. } = options;
-        let history = WriteHistory::default();
-        let write = PendingWrite::put(&self.client, key, body, precondition, attributes, &history)?;
-        let write = PendingWrite { is_probe: options.is_probe, ..write };
-        write.execute(&self.client).await.map_err(|error| error.into_error(precondition))
+        let history = self.client.histories.of(key, precondition);
+        let mut write = PendingWrite::put(&self.client, key, body, precondition, attributes, &history)?;
+        (write.is_probe, write.request.progress) = (options.is_probe, options.progress.clone());
+        let version = write.execute(&self.client).await.map_err(|error| error.into_error(precondition))?;
+        if *precondition != Precondition::None {
+            self.client.histories.note(key, version.clone(), &write.request.headers);
+        }
+        Ok(version)
     }
 }

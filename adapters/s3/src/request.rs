@@ -4,7 +4,7 @@ use std::{fmt, time::Duration};
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, response};
-use leasehold_core::{Error, ErrorKind};
+use leasehold_core::{Error, ErrorKind, UploadProgress};
 
 use crate::{
     error_response::{ErrorClass, ErrorResponse},
@@ -25,6 +25,7 @@ pub(crate) struct S3Request<'a> {
     pub(crate) extra_time: Duration,
     /// Whether the request belongs to a large upload, and so is retried during an outage.
     pub(crate) is_transfer: bool,
+    pub(crate) progress: Option<UploadProgress>,
 }
 
 impl<'a> S3Request<'a> {
@@ -37,6 +38,7 @@ impl<'a> S3Request<'a> {
             body: Bytes::new(),
             extra_time: Duration::ZERO,
             is_transfer: false,
+            progress: None,
         }
     }
 

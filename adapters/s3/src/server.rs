@@ -31,7 +31,7 @@ use crate::{
 /// The folder of the saved findings and of the keys of the test. It can be in any namespace.
 const FOLDER: &str = "_leasehold/server/";
 
-/// The version of the test and of its findings. It is a part of the key of the record.
+/// The format of the findings. It is a part of the key of the record.
 const FORMAT: u8 = 1;
 
 /// The largest saved record that is read.
@@ -139,7 +139,7 @@ impl Server {
             }
             let folder = format!("{}{FOLDER}test-{}/", server.prefix, client.environment.random_id());
             let conditions = test_unless(valid.conditions, test::conditions(&client, &folder));
-            let keys = test_unless(valid.keys, test::keys(&client, &folder));
+            let keys = test_unless(valid.current_keys(), test::keys(&client, &folder));
             let (conditions, keys) = Box::pin(try_join(conditions, keys)).await?;
             let earlier = server.in_memory();
             let findings =

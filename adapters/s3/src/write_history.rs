@@ -3,9 +3,11 @@
 //! After a lost response the adapter reads them back to find out whether its write was applied.
 
 use http::{HeaderMap, HeaderName, HeaderValue};
-use leasehold_core::{Environment, Version};
+use leasehold_core::{Environment, Precondition, Version};
+use lru::LruCache;
+use parking_lot::Mutex;
 
-use crate::sign::push_hex;
+use crate::{headers, sign::push_hex};
 
 /// The header that carries the ids, newest first and separated by commas.
 ///
@@ -14,6 +16,9 @@ pub(crate) const WRITES: HeaderName = HeaderName::from_static("x-amz-meta-leaseh
 
 /// The largest number of ids in a value.
 const MAX_WRITES: usize = 16;
+
+/// The largest number of keys whose history a client remembers.
+const MAX_KNOWN_KEYS: usize = 4_096;
 
 /// A random id of one write.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,7 +47,10 @@ impl WriteHistory {
     /// Reads the history from the headers of a response. It is empty if another program wrote the
     /// value.
     pub(crate) fn from_headers(headers: &HeaderMap) -> Self {
-        let text = headers.get(WRITES).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        Self::parse(text_of(headers))
+    }
+
+    fn parse(text: &str) -> Self {
         let ids = text.split(',').map(str::trim).filter(|id| !id.is_empty());
         Self(ids.take(MAX_WRITES).map(str::to_owned).collect())
     }
@@ -69,6 +77,51 @@ impl WriteHistory {
         let ids: Vec<&str> = std::iter::once(id.0.as_str()).chain(previous).collect();
         HeaderValue::from_str(&ids.join(",")).expect("the ids are new or were read from a header")
     }
+}
+
+/// The histories of the values that a client has last read or replaced.
+///
+/// A write that replaces such a value continues its history, so that the earlier writers still
+/// find their ids.
+#[derive(Debug)]
+pub(crate) struct KnownHistories(Mutex<LruCache<String, (Version, String)>>);
+
+impl Default for KnownHistories {
+    fn default() -> Self {
+        Self(Mutex::new(LruCache::unbounded()))
+    }
+}
+
+impl KnownHistories {
+    /// Remembers the history in the response to a read.
+    pub(crate) fn note_read(&self, key: &str, response: &HeaderMap) {
+        if response.contains_key(WRITES)
+            && let Ok(version) = headers::version(response)
+        {
+            self.note(key, version, response);
+        }
+    }
+
+    /// Remembers the history in the `headers` of this version.
+    pub(crate) fn note(&self, key: &str, version: Version, headers: &HeaderMap) {
+        let mut known = self.0.lock();
+        known.put(key.to_owned(), (version, text_of(headers).to_owned()));
+        if known.len() > MAX_KNOWN_KEYS {
+            known.pop_lru();
+        }
+    }
+
+    /// Returns the history of the value that `precondition` expects. It is empty if that is unknown.
+    pub(crate) fn of(&self, key: &str, precondition: &Precondition) -> WriteHistory {
+        let Precondition::Matches(expected) = precondition else { return WriteHistory::default() };
+        let mut known = self.0.lock();
+        let known = known.get(key).filter(|(version, _)| version == expected);
+        known.map(|(_, text)| WriteHistory::parse(text)).unwrap_or_default()
+    }
+}
+
+fn text_of(headers: &HeaderMap) -> &str {
+    headers.get(WRITES).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
 #[cfg(test)]

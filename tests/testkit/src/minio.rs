@@ -30,12 +30,23 @@ impl Minio {
     /// Starts a server, and waits until it is ready. Returns `None`, and says so, if MinIO is not
     /// installed.
     pub async fn start() -> Option<Self> {
-        let (port, directory) = (ReservedPort::new().unwrap(), TempDir::new().unwrap());
-        let data = directory.path().join("data");
-        fs::create_dir_all(data.join(BUCKET)).unwrap();
+        let directory = TempDir::new().unwrap();
+        fs::create_dir_all(directory.path().join("data").join(BUCKET)).unwrap();
+        Self::start_in(directory, "data", &[]).await
+    }
+
+    /// Works like [`start`](Self::start), but the server has four erasure sets, and no bucket.
+    pub async fn start_with_erasure_sets() -> Option<Self> {
+        Self::start_in(TempDir::new().unwrap(), "drive{1...8}", &[("MINIO_ERASURE_SET_DRIVE_COUNT", "2")])
+            .await
+    }
+
+    async fn start_in(directory: TempDir, drives: &str, variables: &[(&str, &str)]) -> Option<Self> {
+        let port = ReservedPort::new().unwrap();
         let process = Command::new(env::var_os(PROGRAM_VARIABLE).unwrap_or_else(|| "minio".into()))
             .args(["server", "--address", &port.address().to_string()])
-            .arg(data)
+            .arg(directory.path().join(drives))
+            .envs(variables.iter().copied())
             .env("HOME", directory.path())
             .envs([("MINIO_ROOT_USER", ACCESS_KEY_ID), ("MINIO_ROOT_PASSWORD", SECRET_ACCESS_KEY)])
             // With the last one, it accepts a directory on the root file system.

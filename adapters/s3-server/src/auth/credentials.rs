@@ -41,7 +41,9 @@ impl Credentials {
         self
     }
 
-    /// Rejects requests for all buckets except these. By default, all buckets are allowed.
+    /// Rejects requests for all buckets except these.
+    ///
+    /// The default is the [buckets of the server](crate::S3Server::bucket), or all if it names none.
     #[must_use]
     pub fn only_buckets(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.buckets = Some(names.into_iter().map(Into::into).collect());
@@ -68,6 +70,10 @@ impl Credentials {
         } else {
             None
         }
+    }
+
+    pub(super) fn or_only_buckets(self, default: &[String]) -> Self {
+        if self.buckets.is_some() || default.is_empty() { self } else { self.only_buckets(default) }
     }
 
     pub(super) fn secret_key(&self) -> &str {

@@ -242,7 +242,7 @@ async fn request_is_limited_by_its_credentials() {
     let server = TestServer::with_options(Store::new(Memory::new()), |options| {
         let reader = Credentials::new("reader", "secret").read_only();
         let owner = Credentials::new("owner", "secret").only_buckets(["own-bucket"]);
-        options.credentials(reader).credentials(owner).bucket("own-bucket")
+        options.credentials(reader).credentials(owner).bucket(BUCKET).bucket("own-bucket")
     })
     .await;
     server.put("k", "x").await;

@@ -33,6 +33,14 @@ async fn bucket_create_list_delete() {
 }
 
 #[tokio::test]
+async fn server_with_a_bucket_refuses_all_others() {
+    let store = leasehold_core::Store::new(leasehold_memory::Memory::new());
+    let server = TestServer::with_options(store, |options| options.bucket(BUCKET)).await;
+    server.put("k", "x").await;
+    assert_error(server.client.create_bucket().bucket("secrets").send().await, 403, "AccessDenied");
+}
+
+#[tokio::test]
 async fn list_buckets_returns_pages() {
     let server = TestServer::new().await;
     for name in ["b-one", "b-two", "c-one"] {

@@ -13,7 +13,7 @@ const ROUNDS: usize = 20;
 
 async fn servers() -> Vec<(TestServer, Option<tempfile::TempDir>)> {
     let directory = tempfile::tempdir().unwrap();
-    let store = Fs::open(directory.path()).durable(false).await.unwrap();
+    let store = Fs::open(directory.path()).create(true).durable(false).await.unwrap();
     vec![(TestServer::new().await, None), (TestServer::with_store(Store::new(store)).await, Some(directory))]
 }
 

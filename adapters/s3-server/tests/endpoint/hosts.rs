@@ -21,7 +21,7 @@ async fn request(server: &TestServer, host: &str, method: &str, path: &str, body
 /// Starts a server with the buckets `bucket`, `dir` and `object`.
 async fn start() -> TestServer {
     TestServer::with_options(Store::new(Memory::new()), |options| {
-        options.domain("s3.example.com").bucket("dir").bucket("object")
+        options.domain("s3.example.com").bucket(BUCKET).bucket("dir").bucket("object")
     })
     .await
 }

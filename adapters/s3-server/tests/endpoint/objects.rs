@@ -12,7 +12,7 @@ use crate::{
 #[tokio::test]
 async fn object_put_get_head_delete() {
     let directory = tempfile::tempdir().unwrap();
-    let disk = Fs::open(directory.path()).await.unwrap();
+    let disk = Fs::open(directory.path()).create(true).await.unwrap();
     for server in [TestServer::new().await, TestServer::with_store(Store::new(disk)).await] {
         for (key, length) in [("empty", 0), ("small", 5), ("a/b c/é+%&?=", 1_000), ("large", 1 << 20)] {
             let mut random = fastrand::Rng::with_seed(1);

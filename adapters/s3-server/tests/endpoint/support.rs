@@ -35,8 +35,9 @@ impl TestServer {
     }
 
     pub(crate) async fn with_options(store: Store, change: impl FnOnce(S3Server) -> S3Server) -> Self {
-        let options =
-            S3Server::new(store.clone()).credentials(Credentials::new(ACCESS_KEY, SECRET_KEY)).bucket(BUCKET);
+        // A server that names the bucket would refuse all others.
+        drop(S3Server::new(store.clone()).anonymous().bucket(BUCKET).bind("127.0.0.1:0").await.unwrap());
+        let options = S3Server::new(store.clone()).credentials(Credentials::new(ACCESS_KEY, SECRET_KEY));
         let handle = change(options).bind("127.0.0.1:0").await.expect("a free port");
         let client = client(&handle.url(), ACCESS_KEY, SECRET_KEY);
         Self { handle, client, store }

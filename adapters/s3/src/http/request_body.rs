@@ -9,6 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
+use leasehold_core::UploadProgress;
 use parking_lot::Mutex;
 
 /// The size of a frame in bytes. hyper buffers 16 of them.
@@ -16,9 +17,13 @@ pub(super) const FRAME_BYTES: usize = 16 << 10;
 
 /// The content that the connection has not taken yet. Clones share it.
 #[derive(Clone)]
-pub(crate) struct RequestBody(Arc<Mutex<Bytes>>);
+pub(crate) struct RequestBody(Arc<Mutex<Bytes>>, Option<UploadProgress>);
 
 impl RequestBody {
+    pub(crate) fn reporting_to(self, progress: Option<UploadProgress>) -> Self {
+        Self(self.0, progress)
+    }
+
     pub(super) fn unsent_bytes(&self) -> usize {
         self.0.lock().len()
     }
@@ -31,7 +36,7 @@ impl RequestBody {
 
 impl From<Bytes> for RequestBody {
     fn from(content: Bytes) -> Self {
-        Self(Arc::new(Mutex::new(content)))
+        Self(Arc::new(Mutex::new(content)), None)
     }
 }
 
@@ -43,6 +48,7 @@ impl Body for RequestBody {
         self: Pin<&mut Self>,
         _: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        self.1.iter().for_each(UploadProgress::report);
         let mut unsent = self.0.lock();
         let length = unsent.len().min(FRAME_BYTES);
         Poll::Ready((length > 0).then(|| Ok(Frame::data(unsent.split_to(length)))))

@@ -10,6 +10,10 @@ use crate::{client::S3Client, headers, read, server};
 
 type Named = (String, Metadata);
 
+/// The largest number of pages in a row that end with the same name. A server can return a large
+/// folder on several pages.
+const MAX_REPEATS: u32 = 1_000;
+
 /// The pages of a list that were not requested yet. A clone reads the same pages again.
 #[derive(Clone)]
 pub(super) struct Pages {
@@ -25,6 +29,8 @@ pub(super) struct Pages {
     pub(super) count: u64,
     /// The token after the last page whose number was a power of two. Each cycle returns to it.
     earlier_token: Option<String>,
+    /// The last name so far, and the number of further pages that have ended with it.
+    repeats: (String, u32),
     pub(super) has_ended: bool,
     /// Whether the list has the delimiter `/`. Its common prefixes then appear as empty objects.
     pub(super) is_level: bool,
@@ -40,6 +46,7 @@ impl Pages {
             early_folders: Vec::new(),
             count: 0,
             earlier_token: None,
+            repeats: (String::new(), 0),
             has_ended: false,
             is_level: false,
         }
@@ -56,6 +63,11 @@ impl Pages {
         query.extend(self.position.as_ref().map(|(name, value)| (*name, value.as_str())));
         query.extend(self.is_level.then_some(("delimiter", "/")));
         let page = page::request(&self.client, self.prefix.as_str(), &query).await?;
+        match page.contents.last() {
+            Some(last) if last.key == self.repeats.0 => self.repeats.1 += 1,
+            Some(last) => self.repeats = (last.key.clone(), 0),
+            None => {}
+        }
         self.advance(page.next_continuation_token, page.is_truncated)?;
         let mut names = Vec::with_capacity(page.contents.len());
         for object in page.contents {
@@ -88,7 +100,7 @@ impl Pages {
     }
 
     fn advance(&mut self, token: Option<String>, is_truncated: bool) -> Result<()> {
-        if is_truncated && (token.is_none() || token == self.earlier_token) {
+        if is_truncated && (token.is_none() || token == self.earlier_token || self.repeats.1 > MAX_REPEATS) {
             let message = "the server truncates the list and does not return the rest";
             return Err(Error::new(ErrorKind::Unexpected, message));
         }

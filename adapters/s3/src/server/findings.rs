@@ -21,12 +21,20 @@ pub(super) struct Conditions {
 /// How a server treats the names of keys. The default is S3.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Keys {
+    /// The revision of the test that has found this. Release 0.2.0 neither writes nor reads it.
+    #[serde(default)]
+    pub(super) revision: u8,
     /// The server does not list both `a` and `a/b`.
     pub(super) hides_nested: bool,
     /// The server lists keys in another order than that of their bytes.
     pub(super) is_unordered: bool,
     /// Whether the server changes or refuses such keys, in the order of [`Spelling::ALL`].
     pub(super) alters: [bool; Spelling::ALL.len()],
+}
+
+impl Keys {
+    /// Revision 0 can miss that a MinIO with several erasure sets hides keys.
+    pub(super) const REVISION: u8 = 1;
 }
 
 /// A way to write a key that a server can take for a part of a path.
@@ -69,7 +77,12 @@ impl Spelling {
 
 impl Findings {
     pub(super) fn is_complete(self) -> bool {
-        self.conditions.is_some() && self.keys.is_some()
+        self.conditions.is_some() && self.current_keys().is_some()
+    }
+
+    /// Returns the findings about keys, unless an outdated test has made them.
+    pub(super) fn current_keys(self) -> Option<Keys> {
+        self.keys.filter(|it| it.revision >= Keys::REVISION)
     }
 
     pub(crate) fn needs_unquoted_etag(self) -> bool {
@@ -90,7 +103,7 @@ impl Findings {
             (conditions.ignores_if_match, "ignores If-Match, so such writes are refused"),
             (conditions.matches_missing_key, "accepts If-Match for a missing key, so the key is read first"),
             (conditions.needs_unquoted_etag, "needs If-Match without quotes"),
-            (self.keys.is_none(), "keys are not tested; the next write does that"),
+            (self.current_keys().is_none(), "keys are not tested; the next write does that"),
             (keys.hides_nested, "cannot list both a and a/b, so new keys are checked"),
             (keys.is_unordered, "lists keys in another order, so lists of over 1,000 keys can fail"),
         ];
@@ -105,12 +118,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn findings_match_the_sample() {
-        let sample = include_str!("../../../../tests/samples/0.2.0/server.json").trim_end();
-        let conditions = Conditions { matches_missing_key: true, ..Conditions::default() };
-        let keys =
-            Keys { hides_nested: true, is_unordered: false, alters: [true, true, false, false, false] };
-        let findings = Findings { conditions: Some(conditions), keys: Some(keys) };
+    fn findings_match_the_samples() {
+        let conditions = Some(Conditions { matches_missing_key: true, ..Conditions::default() });
+        let alters = [true, true, false, false, false];
+        let keys = |revision| Some(Keys { revision, hides_nested: true, is_unordered: false, alters });
+        let old = include_str!("../../../../tests/samples/0.2.0/server.json");
+        assert_eq!(serde_json::from_str::<Findings>(old).unwrap(), Findings { conditions, keys: keys(0) });
+
+        let sample = include_str!("../../../../tests/samples/0.3.0/server.json").trim_end();
+        let findings = Findings { conditions, keys: keys(Keys::REVISION) };
         assert_eq!(serde_json::from_str::<Findings>(sample).unwrap(), findings);
         assert_eq!(serde_json::to_string(&findings).unwrap(), sample);
     }

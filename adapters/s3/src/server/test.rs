@@ -67,16 +67,14 @@ pub(super) async fn keys(client: &S3Client, folder: &str) -> Result<Keys> {
     };
     let (parent, child) = ((format!("{folder}nested"), "1"), (format!("{folder}nested/a"), "1"));
     // Without the permission to list, the test must not leave new keys each time.
-    first_page(client, &folder, None, 1).await?;
+    let (_, is_minio) = try_join(first_page(client, &folder, None, 1), is_minio(client, &folder)).await?;
     put(client, &parent.0, parent.1.into()).await?;
     let odd =
         Spelling::ALL.map(example).into_iter().chain([child.clone()]).map(|(key, content)| async move {
             match send(client, &key, content.into(), None).await? {
-                // rclone refuses a key with status 500. The list shows what is missing.
-                Err(SendError::Rejected(response)) if matches!(response.status.as_u16(), 400..=409 | 500) => {
-                    Ok(())
-                }
-                result => result.map(drop).map_err(|error| client.to_error(error)),
+                Err(error) if !can_be_refusal(&error) => Err(client.to_error(error)),
+                // The list shows what is missing.
+                _ => Ok(()),
             }
         });
     // A server that fails for all keys also fails for this one, which shows the order of lists.
@@ -84,13 +82,38 @@ pub(super) async fn keys(client: &S3Client, folder: &str) -> Result<Keys> {
     let (listed, _) = first_page(client, &folder, None, 100).await?;
     let is_kept = |(key, content): &(String, &str)| listed.contains(&(key.clone(), content.len() as u64));
     let keys = Keys {
-        hides_nested: !is_kept(&parent) || !is_kept(&child),
+        revision: Keys::REVISION,
+        // MinIO hides a key only below one of the same erasure set, so one pair can miss that.
+        hides_nested: is_minio || !is_kept(&parent) || !is_kept(&child),
         is_unordered: !listed.is_sorted(),
         alters: Spelling::ALL.map(|it| !is_kept(&example(it))),
     };
     let hidden = [parent, child].into_iter().filter(|it| !is_kept(it)).map(|(key, _)| key);
     remove(client, listed.iter().map(|(name, _)| name.clone()).chain(hidden)).await;
     Ok(keys)
+}
+
+/// Returns `true` if the server refuses the segment `.` with an error code of MinIO.
+///
+/// The segment is in the query, because a gateway can resolve it in a path.
+async fn is_minio(client: &S3Client, folder: &str) -> Result<bool> {
+    let (mut request, prefix) = (S3Request::new(Method::GET, None), format!("{folder}./"));
+    request.query = vec![("list-type", "2"), ("max-keys", "1"), ("prefix", &prefix)];
+    match client.send_idempotent(&request, MAX_DOCUMENT_BYTES as u64).await {
+        Err(SendError::Rejected(response)) if response.code.starts_with("XMinio") => Ok(true),
+        // During an outage, a gateway would let MinIO pass as another server.
+        Err(error) if error.is_transient() && error.class() != Some(ErrorClass::ServerError) => {
+            Err(client.to_error(error))
+        }
+        _ => Ok(false),
+    }
+}
+
+/// Returns `false` if the error concerns the load or the free space of the server, and not the key.
+///
+/// rclone refuses a key with status 500, and a gateway can redirect it or close the connection.
+fn can_be_refusal(error: &SendError) -> bool {
+    !error.is_throttled() && !matches!(error, SendError::Rejected(response) if response.is_full())
 }
 
 /// Fails unless the caller may read what it writes. A missing key cannot show that, because S3

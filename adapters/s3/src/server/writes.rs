@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use leasehold_core::{
-    Capability, Error, ErrorKind, Key, MAX_KEY_BYTES, Precondition, Result, safety::Refusal,
+    Capability, Error, ErrorKind, Key, MAX_KEY_BYTES, Precondition, Result,
+    safety::{InternalFolder, Refusal},
 };
 
 use super::{
@@ -158,10 +159,18 @@ impl S3 {
 
 fn nested_key_error(server: &Server, other: &str) -> Error {
     let other = other.strip_prefix(&server.prefix).unwrap_or(other);
+    let advice = match InternalFolder::Locks.contains(other) {
+        true => {
+            "the record of a lock, so nothing was written; name one of the locks without the slash, as in \
+                 jobs.nightly beside jobs"
+        }
+        false => {
+            "a value, a tombstone or a delete marker, so nothing was written; use another name or another \
+                  server, or remove a tombstone of a replica with `leasehold del` and the URL of that replica"
+        }
+    };
     Error::invalid_input(format!(
-        "the server cannot list a key together with the keys below it, and has {other:?} as a value, a \
-         tombstone or a delete marker, so nothing was written; use another name or another server, or \
-         remove a tombstone of a replica with `leasehold del` and the URL of that replica"
+        "the server cannot list a key together with the keys below it, and has {other:?} as {advice}"
     ))
     .with_refusal(Refusal::UnfitKey)
 }

@@ -34,7 +34,7 @@ fn over_memory() -> Subject {
 fn over_a_directory() -> Subject {
     Subject::new("S3 over a directory", || async {
         let directory = tempfile::tempdir().expect("a temporary directory can be created");
-        let store = Store::new(Fs::open(directory.path()).durable(false).await?);
+        let store = Store::new(Fs::open(directory.path()).create(true).durable(false).await?);
         fixture(store, directory).await
     })
 }

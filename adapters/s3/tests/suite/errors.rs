@@ -33,8 +33,9 @@ async fn wrong_credentials_are_denied() {
 
 #[tokio::test]
 async fn missing_bucket_is_reported_by_every_call() {
-    let server = TestServer::start().await;
-    let builder = S3::bucket("nowhere").region("us-east-1").endpoint(server.server.url());
+    let server = leasehold_s3_server::S3Server::new(Store::new(leasehold_memory::Memory::new()));
+    let server = server.anonymous().bind("127.0.0.1:0").await.unwrap();
+    let builder = S3::bucket("nowhere").region("us-east-1").endpoint(server.url());
     let store = Store::new(builder.access_key(ACCESS_KEY_ID, SECRET_ACCESS_KEY).await.unwrap());
     let error = get_error(&store, "bucket \"nowhere\" does not exist").await;
     assert_eq!(error.kind(), ErrorKind::StoreNotFound);

@@ -5,7 +5,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use leasehold_conformance::Effort;
-use leasehold_core::{Clock as _, Environment, ErrorKind, Store, SystemClock};
+use leasehold_core::{Change, Clock as _, Environment, ErrorKind, Store, SystemClock};
 use leasehold_fault_proxy::{ErrorResponse, Fault, FaultProxy, Gate, Rates, RequestMatcher, Until};
 use leasehold_testkit::{SameNumber, TestClock};
 
@@ -306,6 +306,27 @@ async fn replaced_put_with_lost_response_is_indeterminate() {
     gate.open();
 }
 
+/// A proxy that sends a put again returns only the failed precondition of the second copy.
+#[tokio::test]
+async fn update_that_a_proxy_repeats_is_applied_once() {
+    let (server, store) =
+        start_with_put_faults([Fault::ReplaceReply(ErrorResponse::precondition_failed())]).await;
+    let (gate, other) = (Gate::new(), server.direct_store().await);
+    server.proxy.script(RequestMatcher::method("HEAD"), [Fault::HoldRequest(Until::Gate(gate.clone()))]);
+    let add = |number: u32| move |sum: Option<u32>| Change::Put(sum.unwrap_or(0) + number);
+    let others = async {
+        gate.arrived(1).await;
+        other.update_json("sum", add(10)).await.unwrap();
+        // A writer that knows the version needs no read.
+        let version = other.head("sum").await.unwrap().unwrap().version;
+        let version = other.put("sum", "111").if_match(version).await.unwrap();
+        other.put("sum", "1111").if_match(version).await.unwrap();
+        gate.open();
+    };
+    tokio::join!(store.update_json("sum", add(1)), others).0.unwrap();
+    assert_eq!(other.get("sum").await.unwrap().unwrap().text().await.unwrap(), "1111");
+}
+
 #[tokio::test]
 async fn conditional_put_with_status_409_is_sent_again() {
     let conflict = || Fault::Reject(ErrorResponse::conflict());
@@ -439,4 +460,19 @@ async fn conditional_delete_with_lost_request_is_sent_again() {
     store.delete("k").if_match(version).await.unwrap();
     assert_eq!(server.proxy.count_of(&delete), 2);
     assert!(store.head("k").await.unwrap().is_none());
+}
+
+#[tokio::test]
+async fn upload_reports_its_progress() {
+    let server = TestServer::start().await;
+    let store = server.direct_store().await;
+    // The second value is sent in parts.
+    for bytes in [1 << 20, 9 << 20] {
+        let (sender, reports) = std::sync::mpsc::channel();
+        let mut options = leasehold_core::PutOptions::default();
+        options.progress = Some(leasehold_core::UploadProgress::new(move || _ = sender.send(())));
+        let key = leasehold_core::Key::new("k").unwrap();
+        store.adapter().put(&key, vec![7; bytes].into(), options).await.unwrap();
+        assert!(reports.try_iter().count() >= bytes >> 16);
+    }
 }

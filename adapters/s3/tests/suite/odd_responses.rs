@@ -55,6 +55,21 @@ async fn list_with_alternating_tokens_ends_with_an_error() {
 }
 
 #[tokio::test]
+async fn level_with_one_folder_on_each_page_ends_with_an_error() {
+    let page = |request: &str| {
+        let token = request.split(['=', '&']).nth(1).and_then(|it| it.parse().ok()).unwrap_or(0) + 1;
+        let rest =
+            format!("<IsTruncated>true</IsTruncated><NextContinuationToken>{token}</NextContinuationToken>");
+        let folder = "<CommonPrefixes><Prefix>a/</Prefix></CommonPrefixes>";
+        reply(200, format!("<ListBucketResult>{rest}{folder}</ListBucketResult>"))
+    };
+    let (server, store) = server_with("list-type", page).await;
+    let error = store.list("").delimiter('/').allow_empty_prefixes().await.unwrap_err();
+    assert!(error.message().contains("does not return the rest"), "{error}");
+    assert!(server.requests().len() > 100, "a large folder can have many pages");
+}
+
+#[tokio::test]
 async fn deletes_go_singly_without_a_bulk_delete() {
     let (server, store) = server_with("?delete", |_| error(501, "NotImplemented")).await;
     assert!(delete_all(&store, &["a", "b"]).await.iter().all(Result::is_ok));

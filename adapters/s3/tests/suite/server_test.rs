@@ -132,6 +132,35 @@ async fn failed_test_fails_the_write_and_is_not_remembered() {
 }
 
 #[tokio::test]
+async fn gateway_that_fails_for_odd_paths_refuses_only_such_keys() {
+    for status in [307, 403, 502] {
+        let server = OddServer::start(State::default()).await;
+        server.script(move |request| request.contains('\\').then(|| error(status, "")));
+        let store = server.store().await;
+        store.put("k", "").if_absent().await.unwrap();
+        assert!(store.put("a\\b", "").await.unwrap_err().message().contains("with a backslash"));
+    }
+}
+
+/// On a MinIO with several erasure sets, the pair of the test can be listed although others are not.
+#[tokio::test]
+async fn findings_of_an_outdated_test_are_replaced() {
+    let server = OddServer::start(State::default()).await;
+    server.store().await.put("a", "").await.unwrap();
+    let record = server.state().objects.keys().next().unwrap().clone();
+    let saved = || String::from_utf8(server.state().objects[&record].0.to_vec()).unwrap();
+    let outdated = saved().replace(r#""revision":1,"#, "");
+    server.state().objects.get_mut(&record).unwrap().0 = outdated.into();
+    // Behind a gateway, only a query reaches the server unchanged.
+    server.script(|request| {
+        (request.starts_with("GET") && request.contains("/./"))
+            .then(|| error(400, "XMinioInvalidResourceName"))
+    });
+    assert!(server.store().await.put("a/b", "").await.unwrap_err().message().contains("has \"a\""));
+    assert!(saved().contains(r#""revision":1,"hides_nested":true"#), "{}", saved());
+}
+
+#[tokio::test]
 async fn delete_marker_is_in_the_way_of_a_new_key() {
     let server = like_minio().await;
     server.state().delete_markers.push("old".to_owned());

@@ -16,11 +16,9 @@ type KeyPair = (Credentials, Option<Vec<String>>);
 
 /// Returns the valid key pairs in `file`, or the one in the environment if there is no file.
 ///
-/// A key pair without buckets of its own may use only `buckets`, unless that is empty.
-///
 /// # Errors
 /// Exit code 2 if there is no key pair, or if one of them is invalid. No error contains a secret.
-pub(super) fn read(file: Option<&FileText>, buckets: &[String]) -> Result<Vec<Credentials>, CliError> {
+pub(super) fn read(file: Option<&FileText>) -> Result<Vec<Credentials>, CliError> {
     let credentials = match file {
         None => from_environment(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
             .map(|credentials| vec![(credentials, None)]),
@@ -32,8 +30,7 @@ pub(super) fn read(file: Option<&FileText>, buckets: &[String]) -> Result<Vec<Cr
         let credentials = own.iter().fold(credentials, Credentials::only_buckets);
         match credentials.invalid_reason() {
             Some(flaw) => Err(CliError::usage(flaw)),
-            None if own.is_some() || buckets.is_empty() => Ok(credentials),
-            None => Ok(credentials.only_buckets(buckets)),
+            None => Ok(credentials),
         }
     };
     credentials.into_iter().map(confine).collect()

@@ -89,7 +89,7 @@ pub(crate) async fn run(arguments: S3Args, url: &str) -> Result<u8, CliError> {
     let S3Args { listen, domains, buckets, region, expire_uploads, json, monitoring, .. } = arguments;
     let files = AccessFiles::of_server(arguments.credentials, arguments.tls);
     let texts = files.read().map_err(CliError::usage)?;
-    let credentials = credentials::read(texts.tokens.as_ref(), &buckets)?;
+    let credentials = credentials::read(texts.tokens.as_ref())?;
     let parse_tls = |texts: &AccessTexts| {
         let ca = texts.ca.as_ref().map(|ca| ca.text.as_str());
         let pair = texts.certificate.as_ref().zip(texts.key.as_ref());
@@ -131,7 +131,7 @@ pub(crate) async fn run(arguments: S3Args, url: &str) -> Result<u8, CliError> {
     }
     let mut current = texts;
     let apply = |texts: &AccessTexts| {
-        let (credentials, tls) = (credentials::read(texts.tokens.as_ref(), &buckets)?, parse_tls(texts)?);
+        let (credentials, tls) = (credentials::read(texts.tokens.as_ref())?, parse_tls(texts)?);
         server.set_credentials(&credentials)?;
         // New settings close all connections, which a new key pair does not need.
         if let Some(config) = tls.filter(|_| !texts.has_same_tls(&current)) {

@@ -40,14 +40,51 @@ fn job_reports_a_refused_key_and_copies_the_rest() {
     }
 }
 
+/// Such a server hides `a/b` only if `a` is in the same set, which depends on a hash of the keys.
+#[test]
+fn server_with_erasure_sets_refuses_nested_keys_in_each_prefix() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let Some(server) = runtime.block_on(Minio::start_with_erasure_sets()) else { return };
+    let workspace = Workspace::new("true");
+    for prefix in 0..8 {
+        let script = format!(
+            "export AWS_ACCESS_KEY_ID={ACCESS_KEY_ID} AWS_SECRET_ACCESS_KEY={SECRET_ACCESS_KEY}
+             export LEASEHOLD_STORE='s3://{BUCKET}/{prefix}?region=us-east-1&endpoint=http://{}'
+             {{ $LH init; $LH put users/42 user; }} > /dev/null 2>&1; $LH put users/42/avatar image",
+            server.address()
+        );
+        workspace.run(&script).expect_error(2, "has \"users/42\"");
+    }
+}
+
+#[test]
+fn tombstone_in_a_replica_blocks_no_key() {
+    let Some((_server, workspace, settings)) = start() else { return };
+    let script = format!(
+        r#"{settings} echo "store = {{ home = 'home', copies = ['$s3'] }}" > stack.toml; $LH init
+        $LH del tmp; $LH put tmp/1 one; $LH del tmp; $LH mirror run > /dev/null; $LH --store $s3 ls"#
+    );
+    let outcome = workspace.run(&script).expect(0);
+    assert!(outcome.stdout.ends_with("tmp/1\n") && !outcome.stderr.contains("warning"), "{outcome:?}");
+}
+
 #[test]
 fn stack_prints_the_findings_of_the_test() {
     let Some((_server, workspace, settings)) = start() else { return };
     let run = |script: &str| workspace.run(&format!("{settings} export LEASEHOLD_STORE=$s3; {script}"));
     run("$LH stack | grep 'not tested'; $LH lock backup/db -- true").expect(0);
     run("$LH stack | grep 'cannot list both a and a/b'").expect(0);
-    run("$LH lock backup -- true").expect_error(2, "\"_locks/backup/db\"");
+    run("$LH lock backup -- true").expect_error(2, "\"_locks/backup/db\" as the record of a lock");
+    run("$LH lock backup.all -- true").expect(0);
     run("$LH put a 1; $LH --store \"$s3&check_nested_keys=false\" put a/b 2").expect(0);
     // The step of the manual for a server that was replaced.
     run("$LH del --recursive --force _leasehold/server/; $LH stack | grep 'not tested'").expect(0);
+}
+
+/// Such a put is too large for a condition, which the list of the keys would otherwise need.
+#[test]
+fn import_with_replace_writes_a_large_new_file() {
+    let Some((_server, workspace, settings)) = start() else { return };
+    let script = "truncate -s 257M files/z/large; $LH --store $s3 import files --replace";
+    workspace.run(&format!("{settings} {script}")).expect(0);
 }
