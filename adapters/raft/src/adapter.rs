@@ -65,7 +65,7 @@ impl GroupStore {
 
     /// Waits until this member can answer a read.
     async fn prepare_read(&self, is_latest: bool) -> Result<()> {
-        self.group.check_running()?;
+        self.group.check_serving()?;
         match if is_latest { ReadConsistency::Latest } else { self.consistency } {
             ReadConsistency::Latest => self.group.catch_up().await,
             ReadConsistency::ReadYourWrites => {
@@ -292,7 +292,7 @@ impl StorageAdapter for GroupStore {
 impl GroupStore {
     /// Starts a session, and returns its number.
     pub(crate) async fn start_session(&self) -> Result<u64> {
-        self.group.check_running()?;
+        self.group.check_serving()?;
         // Sending it again is harmless, because the number is already chosen.
         let number = self.group.environment.random.next_u64();
         // It does not matter to callers whether the session exists.

@@ -73,6 +73,8 @@ pub(crate) struct Group {
     pub(crate) unreached: Mutex<Vec<String>>,
     /// The error of all calls after this member has stopped itself.
     pub(crate) stop_reason: OnceLock<Error>,
+    /// The reason why this member refuses clients, although it runs.
+    pub(crate) rival: Mutex<Option<crate::rivals::Rival>>,
 }
 
 /// The result of sending a command to the leader once.
@@ -100,7 +102,7 @@ impl Group {
     ///   outcome is unknown if an earlier leader may have accepted it.
     /// - An error with the source [`SessionEnded`] if the session does not exist.
     pub(crate) async fn perform(&self, kind: CommandKind) -> Result<(OutcomeResponse, u64)> {
-        self.check_running()?;
+        self.check_serving()?;
         // The leader checks it again, with the commands in flight.
         self.check_capacity(&kind, Growth::default(), self.max_state_bytes)?;
         let format = kind.format();

@@ -22,6 +22,7 @@ mod node;
 mod peers;
 mod recovery;
 mod removal;
+mod rivals;
 mod service;
 mod start;
 mod status;

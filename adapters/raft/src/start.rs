@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::try_join;
 use leasehold_core::{Error, ErrorKind, Result, Store};
 use leasehold_remote::{
     StoreServer,
@@ -155,8 +156,9 @@ impl NodeBuilder {
             has_leader_contact: false.into(),
             unreached: Default::default(),
             stop_reason: OnceLock::new(),
+            rival: Mutex::default(),
         });
-        group.check_start(&self.peers).await?;
+        try_join(group.check_start(&self.peers), group.find_rival(&self.peers)).await?;
         let mut tasks = JoinSet::new();
         let (has_only_token, mut with_token) = (self.tls.is_none() && !self.lacks_credentials(), Vec::new());
         if has_only_token && access.is_none_or(|it| it.is_open) {
@@ -168,6 +170,7 @@ impl NodeBuilder {
         group.raft.enable_elections();
         let server = self.server(&group).serve(socket.listen(BACKLOG).map_err(cannot_listen)?)?;
         let url = format!("leasehold://{}", member.address);
+        tasks.spawn(group.clone().watch_for_rivals(self.peers.clone()));
         tasks.spawn(group.clone().announce_address(member.address.clone(), self.peers));
         tasks.spawn(group.clone().update_members(member));
         tasks.spawn(group.clone().compact_log());

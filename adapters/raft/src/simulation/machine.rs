@@ -162,6 +162,7 @@ impl Machine {
             has_leader_contact: false.into(),
             unreached: Default::default(),
             stop_reason: OnceLock::new(),
+            rival: Default::default(),
         });
         self.world.set_process(self.number, Some(group.clone()));
         let mut tasks = JoinSet::new();

@@ -72,3 +72,33 @@ async fn member_warns_when_another_group_calls_it() {
     };
     wait_until("the member warns", || log.text().contains("a member of another cluster calls")).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sole_member_refuses_clients_while_a_peer_is_in_another_group() {
+    let (mut own, mut other) = (Cluster::start(1).await, Cluster::start(1).await);
+    own.store(0).put("counter", "41").await.unwrap();
+    let alone = own.builders[0].clone();
+    own.builders[0] = alone.clone().peer(other.address(0));
+    for is_peer_running in [true, false] {
+        own.stop(0).await;
+        own.restart(0).await;
+        let store = own.store(0);
+        for error in
+            [store.get("counter").await.unwrap_err(), store.increment("counter", 1).await.unwrap_err()]
+        {
+            assert!(
+                error.message().contains("belongs to another cluster") && !error.is_indeterminate(),
+                "{error}"
+            );
+        }
+        if is_peer_running {
+            // A greeting from another group does not stop its receiver.
+            other.store(0).put("key", "value").await.unwrap();
+            other.stop(0).await;
+        }
+    }
+    own.builders[0] = alone;
+    own.stop(0).await;
+    own.restart(0).await;
+    assert_eq!(own.store(0).increment("counter", 1).await.unwrap(), 42);
+}
