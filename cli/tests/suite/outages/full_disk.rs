@@ -110,3 +110,18 @@ fn logs_are_trimmed_and_closed_on_a_disk_that_another_program_fills() {
         .expect(0);
     assert_eq!(workspace.run("$LH log read jobs").expect(0).stdout, "6\n7\n8\n9\n10\n");
 }
+
+#[test]
+fn job_reports_a_full_destination_once() {
+    for job in ["$LH init $full; $LH migrate --offline data $full", "$LH init; $LH mirror run"] {
+        let Some(disk) = Mounted::new("tmpfs", "size=1m") else { return };
+        let workspace = Workspace::new(
+            "mkdir files; for name in $(seq 100); do head -c 100000 /dev/zero > files/$name; done
+            $LH init data; $LH --store data import files",
+        );
+        let stack = r#"echo "store = { home = 'data', copies = ['$full'] }" > stack.toml"#;
+        let outcome = workspace.run(&format!("full={}; {stack}; {job}", disk.path().display()));
+        let lines = outcome.stderr.matches("no space").count();
+        assert!(outcome.code != 0 && (1..5).contains(&lines), "{job}: {outcome:?}");
+    }
+}

@@ -2,7 +2,9 @@
 
 use futures_util::stream::{Stream, TryStreamExt};
 use leasehold_core::{
-    Entry, ErrorKind, Key, ListOptions, OmittedNames, Result, pair_lists,
+    Entry, ErrorKind, Key, ListOptions, OmittedNames, Result,
+    job::Memory,
+    pair_lists,
     safety::{LayerRecord, Membership, Phase, SNAPSHOT_HISTORY},
 };
 use parking_lot::Mutex;
@@ -42,14 +44,18 @@ impl Stores {
             return Ok(());
         }
         refuse_second_encoding(&self.old, &self.new).await?;
+        let memory = &Memory::default();
         let copy = |entry: Entry| async move {
-            match self.overlay.copy_value(&entry.key).await {
+            let mut reservation = memory.reserve(entry.metadata.size).await;
+            match self.overlay.copy_value(&entry.key, Some(&mut reservation)).await {
                 Ok(Some(bytes)) => {
                     let mut stats = stats.lock();
                     stats.copied += 1;
                     stats.copied_bytes += bytes;
                 }
                 Ok(None) => {}
+                // The remaining values would fail, too.
+                Err(error) if error.kind() == ErrorKind::StorageFull => return Err(error),
                 Err(error) => {
                     tracing::warn!(key = %entry.key, %error, "a value could not be copied to the new store");
                     stats.lock().failed += 1;
@@ -57,7 +63,7 @@ impl Stores {
             }
             Ok(())
         };
-        scan::copy_all(self.uncopied(None), copy).await?;
+        scan::visit_all(self.uncopied(None), copy).await?;
         if stats.lock().failed == 0 {
             LayerRecord::of_values(&self.old).await?.give_to(&self.new, true).await?;
             self.overlay.new.flush().await?;

@@ -5,6 +5,7 @@ pub(super) mod evidence;
 pub(super) mod layers_above;
 pub(super) mod link;
 pub(super) mod manifest;
+mod nested_keys;
 pub(super) mod references;
 pub(super) mod shared_gate;
 pub(super) mod source_attribute;
@@ -22,7 +23,7 @@ use leasehold_core::{
     Capability, Environment, Error, ErrorKind, GetOptions, GetResult, Key, Metadata, Object, PatternMap,
     Precondition, PutOptions, Result, StorageAdapter, Store,
     job::Memory,
-    safety::{Evidence, Gate},
+    safety::{Evidence, Gate, Refusal},
 };
 use leasehold_formats::KnownKey;
 use parking_lot::Mutex;
@@ -69,6 +70,8 @@ pub(crate) struct Replica {
     /// Lets one removal at a time copy a [manifest](Order::Manifest).
     pub(crate) manifest_turn: Semaphore,
     pub(crate) used_data: UsedData,
+    /// The memory for the values that this process replicates outside of a sync.
+    memory: Memory,
     /// Logs the first value that the replica does not accept. Each sync reports all of them.
     rejection_warning: Once,
     pub(crate) environment: Environment,
@@ -189,6 +192,7 @@ impl Replica {
     pub(crate) fn new(primary: &Store, store: &Store, scope: Scope) -> Self {
         let (folder, name) = (scope.reserved.folder().to_owned(), scope.primary.clone());
         Self {
+            memory: Memory::default(),
             primary: primary.adapter().clone(),
             store: store.adapter().clone(),
             link: Link {
@@ -230,7 +234,7 @@ impl Replica {
             is_repair: false,
             replaces_foreign: false,
             read_at: None,
-            memory: None,
+            memory: Some((&self.memory, 0)),
             own_folders: None,
         };
         self.copy_with(key, stored, rules).await?;
@@ -303,7 +307,8 @@ impl Replica {
             if !expects_change && self.has_same_metadata(key, trusted.as_ref()).await? {
                 return Ok(so_far);
             }
-            let _memory = OptionFuture::from(rules.memory.map(|(memory, size)| memory.reserve(size))).await;
+            let mut memory =
+                OptionFuture::from(rules.memory.map(|(memory, size)| memory.reserve(size))).await;
             let read_at = (!self.scope.peers.is_empty()).then(|| self.environment.clock.wall());
             // The keys that must be copied before this one cannot wait for its memory.
             let rules = CopyRules { read_at, memory: None, ..rules };
@@ -314,11 +319,23 @@ impl Replica {
                 }
                 primary => primary.found(),
             };
+            let again = || async { Ok(self.read_primary(key, None).await?.found()) };
+            let primary = match &mut memory {
+                Some(reservation) => reservation.fit(primary, again).await?,
+                None => primary,
+            };
             let can_replace_newer = matches!(condition, Precondition::Matches(_))
                 && !self.store.capabilities().supports(Capability::UniqueVersions);
             let read = primary.as_ref().map(|primary| primary.metadata.clone());
+            let is_absent = condition == Precondition::Absent;
             match self.replace(key, condition, replaced, primary, rules).await {
                 Err(error) if error.is_lost_race() => conflicts += 1,
+                Err(error) if Refusal::of(&error) == Some(Refusal::UnfitKey) => match read {
+                    // The replica would refuse a late copy of the value, too.
+                    None if is_absent => return Ok(so_far),
+                    Some(_) if Box::pin(self.remove_tombstones_above(key)).await? => {}
+                    _ => return Err(self.warn_of_rejection(key, rules, error)),
+                },
                 Err(_) if self.has_changed_while_waiting(key, read.as_ref()).await => {}
                 Ok(Copied::PrimaryIsOlder) => return Ok(Copied::PrimaryIsOlder),
                 // Others may have copied a newer value, and then one that equals the first one. It
@@ -389,13 +406,13 @@ impl Replica {
                 Box::pin(self.link.check_age()).await.inspect_err(|_| self.gate.close())?;
             }
         }
-        let _upload;
+        let mut upload = None;
         let (effect, body, attributes) = match primary {
             Some(primary) => {
                 let read_time = read_time.filter(|_| primary.metadata.modified.is_none());
                 let attributes = copy_attributes(primary.metadata, &self.attributes)?;
-                let body;
-                (body, _upload) = self.due.activity.observe(primary.body, &self.environment.clock);
+                let (body, observed) = self.due.activity.observe(primary.body, &self.environment.clock);
+                upload = Some(observed);
                 (
                     Copied::Written { is_trashed },
                     body,
@@ -413,13 +430,25 @@ impl Replica {
         };
         let mut options = PutOptions::from(condition).attributes(attributes);
         options.is_of_job = rules.own_write.is_none();
-        rules.gate.put(key, body, options, evidence).await.map(|_| effect).inspect_err(|error| {
-            if rules.own_write.is_some() && error.kind() == ErrorKind::InvalidInput {
-                let warn =
-                    || tracing::warn!("only the primary has {key:?}, because a replica refuses it: {error}");
-                self.rejection_warning.call_once(warn);
-            }
+        // A small request reaches the buffers of a replica that hangs, too.
+        let is_large =
+            body.size().is_none_or(|size| size > leasehold_core::transfer::Link::MAX_SMALL_BYTES as u64);
+        options.progress = upload.as_ref().filter(|_| is_large).map(|upload| upload.progress());
+        rules.gate.put(key, body, options, evidence).await.map(|_| effect).map_err(|error| {
+            // The caller can still remove the cause.
+            let is_unfit = Refusal::of(&error) == Some(Refusal::UnfitKey);
+            if is_unfit { error } else { self.warn_of_rejection(key, rules, error) }
         })
+    }
+
+    /// Returns `error`, and logs it if it is the first refusal of a write of this process.
+    fn warn_of_rejection(&self, key: &Key, rules: CopyRules<'_>, error: Error) -> Error {
+        if rules.own_write.is_some() && error.kind() == ErrorKind::InvalidInput {
+            let warn =
+                || tracing::warn!("only the primary has {key:?}, because a replica refuses it: {error}");
+            self.rejection_warning.call_once(warn);
+        }
+        error
     }
 
     /// Interprets the metadata of a value in the replica.

@@ -18,7 +18,7 @@ use std::{
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
-    Capability, DeleteOptions, Key, Metadata, OmittedNames, Precondition, PutOptions, Result,
+    Capability, DeleteOptions, ErrorKind, Key, Metadata, OmittedNames, Precondition, PutOptions, Result,
     job::{MAX_CONCURRENT_KEYS, Memory, max_keys},
     safety::{Evidence, LayerRecord},
 };
@@ -76,6 +76,7 @@ struct RunningSync<'a> {
     replica: &'a Arc<Replica>,
     rules: CopyRules<'a>,
     memory: Memory,
+    full_warning: std::sync::Once,
     max_keys: usize,
     clock: PrimaryClock<'a>,
     /// The number of syncs before this one that have compared all keys.
@@ -113,6 +114,7 @@ impl Replica {
             replica: &self,
             rules: CopyRules { own_folders: Some(&own_folders), ..CopyRules::of_sync(&gate, options) },
             memory: Memory::default(),
+            full_warning: std::sync::Once::new(),
             max_keys: (max_keys(&capabilities) / replicas).max(MAX_CONCURRENT_KEYS),
             clock: PrimaryClock::read(&self.link).await?,
             scans: record.scans(),
@@ -196,7 +198,13 @@ impl RunningSync<'_> {
                 equal.lock().extend(stored.map(|stored| self.fingerprint(&pair, &stored)));
             }
             Err(error) => {
-                tracing::warn!(%error, "a key was not copied");
+                let warn = || tracing::warn!(%error, "a key was not copied");
+                // The sync continues, because its deletes can free space.
+                if error.kind() == ErrorKind::StorageFull {
+                    self.full_warning.call_once(warn)
+                } else {
+                    warn()
+                }
                 stats.failed += 1;
                 self.report.lock().failed += 1;
                 // The key may be a forgotten one. It is retried alone, and needs no further sync.

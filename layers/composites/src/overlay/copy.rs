@@ -2,7 +2,7 @@
 
 use std::mem::take;
 
-use leasehold_core::{GetOptions, GetResult, Key, Precondition, Result};
+use leasehold_core::{GetOptions, Key, Precondition, Result, job::Reservation};
 
 use super::{
     Overlay,
@@ -15,10 +15,17 @@ impl Overlay {
     /// of the value if it was copied.
     ///
     /// Any number of processes can copy the same value. If one is stopped, another one continues.
-    pub(crate) async fn copy_value(&self, key: &Key) -> Result<Option<u64>> {
-        let GetResult::Found(mut object) = self.old.get(key, GetOptions::default()).await? else {
-            return Ok(None);
+    pub(crate) async fn copy_value(
+        &self,
+        key: &Key,
+        memory: Option<&mut Reservation<'_>>,
+    ) -> Result<Option<u64>> {
+        let read = || async { Ok(self.old.get(key, GetOptions::default()).await?.found()) };
+        let object = match (read().await?, memory) {
+            (object, Some(reservation)) => reservation.fit(object, read).await?,
+            (object, None) => object,
         };
+        let Some(mut object) = object else { return Ok(None) };
         // With the attribute of a copy, a tombstone that has lost its own would become a value.
         if self.old_has_tombstones() && may_be_bare_tombstone(&object.metadata) {
             if self.new.head(key).await?.is_some() {

@@ -103,7 +103,7 @@ async fn evidence(
     let mut moved = overlay.new.head(key).await?;
     // In this phase, a delete leaves a tombstone. So the store has lost the value.
     if moved.is_none() {
-        if overlay.copy_value(key).await?.is_some() {
+        if overlay.copy_value(key, None).await?.is_some() {
             stats.lock().copied += 1;
         }
         overlay.new.flush().await?;

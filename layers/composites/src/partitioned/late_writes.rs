@@ -49,7 +49,7 @@ impl Placement {
         if !is_copying || self.overlay.new.head(key).await?.is_some() {
             return Ok(());
         }
-        let written = match self.overlay.copy_value(key).await {
+        let written = match self.overlay.copy_value(key, None).await {
             Ok(None) => self.overlay.put_tombstone(key, Precondition::Absent).await,
             copied => copied.map(drop),
         };

@@ -213,9 +213,9 @@ impl PartitionedStore {
                 let placement = table.placement(&entry.key);
                 // In an earlier phase, a process could still write to the source.
                 if placement.source() == Some(source) && placement.accepts_writes() {
-                    let _memory = memory.reserve(entry.metadata.size).await;
+                    let mut reservation = memory.reserve(entry.metadata.size).await;
                     self.check_table(table).await?;
-                    if placement.overlay.copy_value(&entry.key).await?.is_some() {
+                    if placement.overlay.copy_value(&entry.key, Some(&mut reservation)).await?.is_some() {
                         stats.lock().copied += 1;
                     }
                 }

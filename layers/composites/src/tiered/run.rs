@@ -143,6 +143,10 @@ impl<'a> TierRun<'a> {
 
     /// Adds a stub to the tally, or moves a value.
     async fn visit(&self, entry: Entry) -> Result<()> {
+        // The sweep finds a stub that has lost its content, by its cold value.
+        if entry.metadata.size == 0 {
+            return Ok(());
+        }
         if may_be_stub(&entry.metadata) {
             match self.tiers.slot(&entry.key).await? {
                 Slot::Value(_) => {}

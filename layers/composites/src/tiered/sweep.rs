@@ -105,6 +105,12 @@ impl<'a> Sweep<'a> {
             if is_unread {
                 self.settle(&note).await?;
             }
+            if let Slot::Damaged(_, stored) = &slot
+                && self.tiers.emptied_stub(stored)?.is_some_and(|stub| stub.name == name)
+            {
+                self.log.stats.lock().damaged += 1;
+                return Err(super::slot::damaged("get", &key));
+            }
             // A value of another size leaves the tally unbalanced, so that its stub is checked.
             let has_sizes = self.tiers.cold.capabilities().supports(Capability::ExactListSizes);
             if matches!(slot, Slot::Stub(stub, _) if !has_sizes || stub.size == entry.metadata.size) {

@@ -349,3 +349,15 @@ async fn idle_run_reads_no_note_within_the_grace_period() {
     println!("an idle run sends {requests:?} requests to the cold store");
     assert_eq!(requests[0], requests[1]);
 }
+
+#[tokio::test]
+async fn run_reads_no_empty_value() {
+    let calls = leasehold_layers::Metrics::new();
+    let tiered = Tiered::new(memory().layer(calls.clone()), memory()).open().await.unwrap();
+    for index in 0..500 {
+        tiered.store().put(index.to_string(), "").await.unwrap();
+    }
+    let before = calls.snapshot().total();
+    tiered.run().await.unwrap();
+    assert!(calls.snapshot().total() - before < 100);
+}

@@ -6,7 +6,7 @@ use futures_util::{
     future::{Either, select},
     stream::{StreamExt, TryStreamExt},
 };
-use leasehold_core::{Body, Clock};
+use leasehold_core::{Body, Clock, UploadProgress};
 use parking_lot::Mutex;
 
 /// The longest time for which a flush waits for a replica that makes no progress.
@@ -15,6 +15,8 @@ pub(crate) const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 const SLOW_RATE: u64 = 128 << 10;
 /// The most that an adapter reads ahead of what it has sent, in bytes.
 const MAX_UNSENT_BYTES: u64 = 64 << 20;
+/// The same for an adapter that reports what its connection has taken. It adds ten seconds.
+const MAX_BUFFERED_BYTES: u64 = 10 * SLOW_RATE;
 
 /// The progress of the copying to one replica. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -26,7 +28,7 @@ struct State {
     deadline: Duration,
     /// Whether a flush has timed out since the last write and the last progress.
     is_stalled: bool,
-    /// The bytes that the puts in flight have read. An adapter does not report what it has sent.
+    /// The bytes that the puts in flight have read, and may not have sent.
     in_flight: u64,
 }
 
@@ -38,16 +40,42 @@ impl State {
 }
 
 /// A put in flight. Dropping it ends the time that its bytes have added.
-pub(crate) struct Upload {
+pub(crate) struct Upload(Arc<UploadState>);
+
+struct UploadState {
     activity: Activity,
-    /// `None` after the drop, because the body can outlive the put.
-    bytes: Arc<Mutex<Option<u64>>>,
+    clock: Arc<dyn Clock>,
+    /// The bytes that count as in flight, and their limit. The body can outlive the put.
+    bytes: Mutex<(u64, u64)>,
+}
+
+impl UploadState {
+    /// Adds bytes that were read, and lowers the limit. Any of that is progress until the put ends.
+    fn update(&self, read: usize, limit: u64) {
+        let mut bytes = self.bytes.lock();
+        let limit = limit.min(bytes.1);
+        let (before, after) = (bytes.0, limit.min(bytes.0 + read as u64));
+        *bytes = (after, limit);
+        let mut state = self.activity.0.lock();
+        state.in_flight = state.in_flight - before + after;
+        drop(state);
+        if limit > 0 {
+            self.activity.advance(self.clock.monotonic());
+        }
+    }
+}
+
+impl Upload {
+    /// Returns the receiver for the reports of the adapter.
+    pub(crate) fn progress(&self) -> UploadProgress {
+        let state = self.0.clone();
+        UploadProgress::new(move || state.update(0, MAX_BUFFERED_BYTES))
+    }
 }
 
 impl Drop for Upload {
     fn drop(&mut self) {
-        let bytes = self.bytes.lock().take();
-        self.activity.0.lock().in_flight -= bytes.unwrap_or(0);
+        self.0.update(0, 0);
     }
 }
 
@@ -70,15 +98,10 @@ impl Activity {
 
     /// Makes each chunk of `body` count as progress, and allows time to send it.
     pub(crate) fn observe(&self, body: Body, clock: &Arc<dyn Clock>) -> (Body, Upload) {
-        let upload = Upload { activity: self.clone(), bytes: Arc::new(Mutex::new(Some(0))) };
-        let (activity, clock, read, size) = (self.clone(), clock.clone(), upload.bytes.clone(), body.size());
-        let add = move |bytes: usize| {
-            if let Some(read) = &mut *read.lock() {
-                *read += bytes as u64;
-                activity.0.lock().in_flight += bytes as u64;
-                activity.advance(clock.monotonic());
-            }
-        };
+        let bytes = Mutex::new((0, MAX_UNSENT_BYTES));
+        let state = Arc::new(UploadState { activity: self.clone(), clock: clock.clone(), bytes });
+        let (upload, size) = (Upload(state.clone()), body.size());
+        let add = move |bytes: usize| state.update(bytes, MAX_UNSENT_BYTES);
         let body = match body.try_into_bytes() {
             Ok(bytes) if (bytes.len() as u64) < SLOW_RATE => bytes.into(),
             Ok(bytes) => {
@@ -116,7 +139,8 @@ impl Activity {
             if let Either::Left(_) = select(&mut work, clock.sleep(pause)).await {
                 return true;
             }
-            pause = self.0.lock().deadline().saturating_sub(clock.monotonic());
+            // The first report of an adapter can move the deadline closer.
+            pause = self.0.lock().deadline().saturating_sub(clock.monotonic()).min(FLUSH_TIMEOUT);
             if pause.is_zero() {
                 return false;
             }

@@ -333,3 +333,47 @@ async fn flush_waits_while_an_upload_can_be_making_progress() {
     assert_eq!(replica.head("large").await.unwrap().unwrap().size, 12_000_000);
     assert!(write("lost", 1 << 20).await < 14 * SECOND);
 }
+
+/// A replica that takes a part of a large value each second, for this many seconds, and then hangs.
+#[derive(Debug)]
+struct Stalling(Store, u32);
+
+#[async_trait]
+impl Hooks for Stalling {
+    fn inner(&self) -> &dyn StorageAdapter {
+        &**self.0.adapter()
+    }
+
+    async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
+        let Some(progress) = &options.progress else { return self.inner().put(key, body, options).await };
+        for _ in 0..self.1 {
+            sleep(SECOND).await;
+            progress.report();
+        }
+        std::future::pending().await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn flush_ends_15_seconds_after_the_last_reported_progress() {
+    for seconds in [30, 300] {
+        let mirror = open(&bucket(), &Store::new(Hooked(Stalling(bucket(), seconds)))).await;
+        mirror.store().put("large", vec![7; 7_000_000]).await.unwrap();
+        assert_eq!(time(mirror.store().flush()).await.as_secs(), u64::from(seconds) + 15);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_replica_receives_two_large_values_at_a_time() {
+    let (replica, value) = (bucket(), Bytes::from(vec![0; 50 << 20]));
+    let mirror = open(&memory(), &slow(&replica, SECOND)).await;
+    for key in ["large/1", "large/2", "large/3"] {
+        mirror.store().put(key, value.clone()).await.unwrap();
+    }
+    while replica.list("large/").await.unwrap().is_empty() {
+        sleep(LATENCY).await;
+    }
+    assert_eq!(replica.list("large/").await.unwrap().len(), 2);
+    mirror.store().flush().await.unwrap();
+    assert_eq!(replica.list("large/").await.unwrap().len(), 3);
+}

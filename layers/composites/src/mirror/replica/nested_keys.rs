@@ -1,0 +1,25 @@
+//! Removes the tombstones that block a key in a replica that cannot have both `a` and `a/b`, such as MinIO.
+
+use leasehold_core::{DeleteOptions, Key, Result};
+
+use super::{Replica, Stored};
+
+impl Replica {
+    /// Deletes the tombstones whose keys are folders of `key`. Returns `true` if there was one.
+    ///
+    /// If writes wait for only some replicas, a recovery needs each tombstone, so they stay.
+    pub(super) async fn remove_tombstones_above(&self, key: &Key) -> Result<bool> {
+        let mut is_removed = false;
+        let folders = key.match_indices('/').filter_map(|(end, _)| Key::new(&key[..end]).ok());
+        for folder in Vec::from_iter(folders.filter(|_| self.scope.peers.is_empty())) {
+            if let Some(stored) = self.store.head(&folder).await?
+                && matches!(self.read_stored(stored)?, Stored::Tombstone(_))
+                && self.primary.head(&folder).await?.is_none()
+            {
+                self.store.delete(&folder, DeleteOptions::default()).await?;
+                is_removed = true;
+            }
+        }
+        Ok(is_removed)
+    }
+}
