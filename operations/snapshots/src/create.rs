@@ -26,8 +26,8 @@ use crate::{
     writer::SnapshotWriter,
 };
 
-/// The number of moments that a server may give up during one request.
-const MAX_RESTARTS: usize = 10;
+/// The number of attempts in a row that may save no more values than an earlier one.
+const MAX_FUTILE_ATTEMPTS: usize = 10;
 
 /// A request to create a snapshot, created by
 /// [`SnapshotRepository::create`](crate::SnapshotRepository::create).
@@ -35,9 +35,10 @@ const MAX_RESTARTS: usize = 10;
 /// `.await` returns the complete snapshot.
 ///
 /// If the source [has moments](Store::has_moments), the snapshot shows one of them. If the server
-/// gives that moment up, the request starts again at a new one, up to ten times, and reads only the
-/// values that it lacks. In any other source, keys are read one by one, so the snapshot can have a
-/// part of a transaction. [`Snapshot::is_point_in_time`] records the difference.
+/// gives that moment up, the request starts again at a new one, and reads only the values that it
+/// lacks. It fails after ten attempts without progress. In any other source, keys are read one by
+/// one, so the snapshot can have a part of a transaction. [`Snapshot::is_point_in_time`] records the
+/// difference.
 ///
 /// The request writes the key `_snapshots/source` of the source, which gives it an identity and a
 /// [series](Snapshot::series). If that fails, the snapshot has the identity that it can read.
@@ -208,16 +209,10 @@ impl CreateSnapshot {
         {
             origin.withdraw_if_new(&self.source).await;
         }
-        // A base of the same store, through the same layers, has recorded the identity already.
-        let is_recorded = base.is_some_and(|base| {
-            base.source == snapshot.source
-                && base.source_id() == snapshot.source_id()
-                && base.encodings() == snapshot.encodings()
-        });
         // Unreadable values can mean a wrong key. Programs with the right key could not read an
         // identity that is written with it.
-        if snapshot.missing.unreadable == 0 && generation > 0 && !is_recorded {
-            // The snapshot is correct without the identity, and the next full one tries again.
+        if snapshot.missing.unreadable == 0 && generation > 0 {
+            // The snapshot is correct without the identity, and the next one tries again.
             let _ = Box::pin(Identity::record(&self.source)).await;
         }
         // The repository may have lost data meanwhile, most likely during an interruption.
@@ -241,7 +236,7 @@ impl CreateSnapshot {
             Some(base) => Some((base, Trust::between(base, &started.unfinished, &self.source).await?)),
             None => None,
         };
-        let mut restarts = 0..MAX_RESTARTS;
+        let (mut most_values, mut futile_attempts) = (0, 0);
         loop {
             let mut writer = SnapshotWriter {
                 source: self.source.clone(),
@@ -274,7 +269,13 @@ impl CreateSnapshot {
             drop(writer);
             // A failure of the repository here would hide the first one.
             let is_saved = index.flush().await.is_ok();
-            if !is_lost || !is_saved || restarts.next().is_none() || !responds(&self.source).await {
+            futile_attempts = if index.added > most_values { 0 } else { futile_attempts + 1 };
+            most_values = most_values.max(index.added);
+            if !is_lost
+                || !is_saved
+                || futile_attempts == MAX_FUTILE_ATTEMPTS
+                || !responds(&self.source).await
+            {
                 return Err(error);
             }
             self.restart(started).await?;

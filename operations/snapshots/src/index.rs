@@ -199,6 +199,8 @@ pub(crate) struct IndexWriter {
     snapshot: String,
     /// The ids of the earlier attempts, whose data counts as new.
     pub(crate) attempts: Vec<String>,
+    /// The number of values that were added since the index was opened.
+    pub(crate) added: u64,
     next_part: u64,
     totals: Totals,
     damaged: Option<DamagedValues>,
@@ -237,6 +239,7 @@ impl IndexWriter {
             store: store.clone(),
             snapshot: snapshot.to_owned(),
             attempts: Vec::new(),
+            added: 0,
             next_part,
             totals,
             damaged,
@@ -269,6 +272,7 @@ impl IndexWriter {
             self.lines.extend_from_slice(&Json(&value).to_bytes()?);
             self.lines.push(b'\n');
             self.last_key = Some(value.key.clone());
+            self.added += 1;
             if self.frames.len() < MAX_FRAMES {
                 self.frames.extend(value.frame);
             }

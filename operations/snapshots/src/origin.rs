@@ -55,6 +55,9 @@ pub(crate) struct Origin {
     /// The [last recovery](read_recovery) of a source whose record could not be written.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) recovery: Option<Checksum>,
+    /// The [place](named_place) of such a source.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) place: Option<Checksum>,
     /// The record of the layers of a source whose values were saved as they are stored.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) layers: LayerRecord,
@@ -373,6 +376,14 @@ pub(crate) async fn read_record(source: &Store) -> Result<Option<SourceRecord>> 
         parse(&stored.bytes().await?).map(Some)
     };
     if_readable(read.await).map(Option::flatten)
+}
+
+/// Returns a checksum of the inode of `source`, or else of its default `name`.
+///
+/// Unlike its URL, that name distinguishes the local servers of several machines.
+pub(crate) fn named_place(source: &Store, name: &str) -> Checksum {
+    let place = Identity::place(source);
+    Checksum::of(if place == source.to_string() { name } else { &place }.as_bytes())
 }
 
 fn place(source: &Store) -> Checksum {

@@ -73,7 +73,7 @@ impl Prune {
 
     /// Limits [`keep_by`](Self::keep_by) to [the series of `source`](SeriesList::of_store).
     ///
-    /// Use it in a clone or a restored store that shares the repository with its original.
+    /// Without it, the rules also apply to the other stores that share the repository.
     pub fn only_of(mut self, source: &Store) -> Self {
         self.source = Some(source.clone());
         self

@@ -10,7 +10,7 @@ use leasehold_core::{
 use crate::{
     Snapshot,
     index::{part_key, read_damaged},
-    origin::{Lineage, Origin, SourceRecord, read_record, read_recovery},
+    origin::{Lineage, Origin, SourceRecord, named_place, read_record, read_recovery},
     source::if_readable,
 };
 
@@ -51,8 +51,8 @@ impl SeriesList {
 
     /// Returns the series that `store` has saved.
     ///
-    /// A store that could not record its series has saved under `name`. Such a series does not
-    /// count if the store was cloned, restored, adopted or detached since.
+    /// A store that could not record its series has saved under `name`, or from the same place.
+    /// Such a series does not count if the store was cloned, restored, adopted or detached since.
     ///
     /// # Errors
     /// The errors of [`Store::get`].
@@ -60,8 +60,9 @@ impl SeriesList {
         let owner = Owner::read(store).await?;
         let recovery = if name.is_some() { Some(read_recovery(store).await?) } else { None };
         let is_own_by_name = |snapshot: &Snapshot| {
+            let place = snapshot.origin.as_ref().and_then(|origin| origin.place);
             snapshot.lineage().is_none()
-                && name == Some(&snapshot.source)
+                && name.is_some_and(|name| name == snapshot.source || place == Some(named_place(store, name)))
                 && (snapshot.is_of_a_copy() || !owner.is_clone)
                 && snapshot.recovery().is_none_or(|saved| Some(saved) == recovery)
         };
@@ -92,7 +93,7 @@ impl SeriesList {
         let has_series = known.0.iter().any(|snapshot| owner.has_saved(snapshot));
         let snapshot = known.0.iter().rfind(|snapshot| snapshot.is_complete()).filter(|newest| {
             match owner.has_saved(newest) {
-                // A database dump is not recognised as a clone, so it writes to the same series.
+                // An identical clone is not recognised, so it writes to the same series.
                 true => !owner.has_diverged_from(newest),
                 false => known.each().len() == 1 || !has_series && known.is_successor(newest),
             }

@@ -205,8 +205,9 @@ impl SnapshotWriter {
             false if segment.is_some() && listed.size > MAX_SMALL_BYTES => u64::MAX,
             false => listed.size,
         };
-        let _memory = self.memory.reserve(bytes).await;
+        // In the other order, a reservation that grows could wait for one that waits for a permit.
         let _permit = self.permits.acquire().await.expect("the semaphore is never closed");
+        let mut reservation = self.memory.reserve(bytes).await;
         // Otherwise each waiting read would add its own timeout.
         self.interruption.result()?;
         let object = match known {
@@ -218,6 +219,7 @@ impl SnapshotWriter {
                 }
             }
         };
+        let object = reservation.fit(object, || self.source.get(&key).into_future()).await?;
         let Some(object) = object else { return Ok(None) };
         let stamp = settled_stamp(&self.source, &listed, &object.metadata);
         let Metadata { version, size, attributes, .. } = object.metadata.clone();

@@ -1,6 +1,6 @@
 //! Deletes old snapshots, and the data that only they use.
 
-use leasehold_core::{Error, Result, Store, async_trait, safety::Identity};
+use leasehold_core::{Error, Result, Store, async_trait};
 use leasehold_snapshots::{
     KeepReason, KeepRule, Prune, PruneReport, Snapshot, SnapshotProgress, SnapshotRepository,
     UnfinishedSnapshot,
@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     Context, Emit, Mode, Operation, Plan, Report, Severity, Summary,
-    stores::{open::open_existing, traces::has_predecessor},
+    stores::open::open_existing,
     text::{count, escape_control, rfc3339, shell_word, size, values},
 };
 
@@ -66,11 +66,13 @@ impl Operation for PruneSnapshots {
         let choice = match &self.url {
             _ if self.rules.is_empty() => Choice::Delete(self.find_named(&repository).await?),
             None => Choice::Keep { only_of: None },
-            Some(url) => Choice::Keep {
-                only_of: find_descendant(cx, url).await.inspect_err(|_| {
-                    cx.note("no snapshot was deleted, because the store may be a clone; to prune all series, name no store");
-                })?,
-            },
+            Some(url) => {
+                let store = open_existing(cx, url).await.inspect_err(|_| {
+                    cx.note("no snapshot was deleted; to prune all series, name no store");
+                })?;
+                let name = name_of(&Stack::from_url(url)?, &store);
+                Choice::Keep { only_of: Some((store, name)) }
+            }
         };
         Ok(PrunePlan { request: self, repository, choice })
     }
@@ -120,6 +122,13 @@ impl Plan for PrunePlan {
                 let prune = name.into_iter().fold(prune, Prune::named);
                 let prune = if by_name { prune.by_name() } else { prune };
                 let report = run_with_progress(cx, prune.keep_by(&rules), &progress, None).await?;
+                let is_other = |(_, reasons): &(_, Vec<_>)| *reasons == [KeepReason::OtherSeries];
+                if only_of.is_some() && report.kept.iter().all(is_other) {
+                    cx.warn(
+                        "the store has no series here, so no snapshot was deleted; to prune all series, omit \
+                         --store and unset LEASEHOLD_STORE",
+                    );
+                }
                 (report, self.repository.unfinished().await?)
             }
             Choice::Delete(ids) => {
@@ -218,13 +227,4 @@ impl<'a> Kept<'a> {
         let reasons = vec!["unfinished".to_owned()];
         Self { id: &snapshot.id, store: &snapshot.source, started: rfc3339(snapshot.started), reasons }
     }
-}
-
-/// Returns the store at `url` and its name if it is a clone or was restored, and so may be for
-/// staging.
-async fn find_descendant(cx: &Context, url: &str) -> Result<Option<(Store, String)>> {
-    let store = open_existing(cx, url).await?;
-    let is_descendant = Identity::is_clone(&store).await? || has_predecessor(&store).await?;
-    let name = name_of(&Stack::from_url(url)?, &store);
-    Ok(is_descendant.then_some((store, name)))
 }

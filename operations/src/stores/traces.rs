@@ -38,13 +38,6 @@ pub async fn uses_atomic(store: &Store) -> bool {
     false
 }
 
-/// Returns `true` if `store` was ever restored, recovered or detached, and so may be for staging.
-///
-/// Each of these raises the ids, and that record moves with the values.
-pub(crate) async fn has_predecessor(store: &Store) -> Result<bool> {
-    Ok(!store.list(records::STORE_FLOOR).await?.is_empty())
-}
-
 /// Returns `true` if a restore into `stack`, or into the store around its namespace, has not ended.
 pub(crate) async fn has_unfinished_restore(stack: &Stack) -> bool {
     let whole = (!stack.key_prefix().is_empty()).then(|| stack.below_all_layers());

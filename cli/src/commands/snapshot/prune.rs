@@ -19,9 +19,9 @@ finds fewer than N also keeps the oldest snapshot. \
 Periods are in UTC, and weeks start on Monday. Except with --keep, N can be 0 or \"unlimited\".
 
 The rules count only complete snapshots whose data exists, and also keep the last one with values of a \
-store that is empty. Nothing is deleted if the catalog lacks a stored snapshot. If --store names a \
-store that was cloned, restored or detached, the rules delete only in its own series. If that store \
-cannot be read, the command fails.
+store that is empty. Nothing is deleted if the catalog lacks a stored snapshot. With --store or \
+LEASEHOLD_STORE, the rules delete only in the series of that store. If it cannot be read, the command \
+fails.
 
 Exits with 4 if a snapshot is found to be damaged.
 

@@ -28,3 +28,34 @@ fn store_with_only_records_counts_as_empty() {
         assert!(!pruned.stdout.contains("deleted snapshot"), "{pruned:?}");
     }
 }
+
+#[test]
+fn prune_through_a_store_deletes_only_in_its_series() {
+    let workspace = workspace(
+        "$LH init production; $LH init scratch
+        for value in 1 2 3; do $LH --store production put a $value; $LH --store production snapshot create backup; done",
+    );
+    let prune =
+        |store| workspace.run(&format!("$LH --store {store} snapshot prune backup --keep 1")).expect(0);
+    let pruned = prune("scratch");
+    assert!(
+        pruned.stderr.contains("has no series") && !pruned.stdout.contains("deleted snapshot"),
+        "{pruned:?}"
+    );
+    workspace.run("for _ in 1 2; do $LH --store scratch snapshot create backup; done").expect(0);
+    for (store, deleted) in [("scratch", 1), ("production", 2)] {
+        let pruned = prune(store);
+        assert_eq!(pruned.stdout.matches("deleted snapshot").count(), deleted, "{pruned:?}");
+        assert!(!pruned.stderr.contains("has no series"), "{pruned:?}");
+    }
+}
+
+#[test]
+fn prune_through_a_store_without_identity_finds_its_series() {
+    let workspace = workspace(
+        r#"stack stack.toml '{ home = "data", copies = ["copy"] }'; $LH init; $LH put a 1; $LH mirror run
+        for _ in 1 2; do $LH --store copy snapshot create backup --name nightly; done"#,
+    );
+    let pruned = workspace.run("$LH --store copy snapshot prune backup --keep 1").expect(0);
+    assert_eq!(pruned.stdout.matches("deleted snapshot").count(), 1, "{pruned:?}");
+}

@@ -14,7 +14,7 @@ use crate::{
     base::Trust,
     catalog::Catalog,
     index::deleted_while_created,
-    origin::{Encodings, Origin},
+    origin::{Encodings, Origin, named_place},
     source::check_source,
 };
 
@@ -70,7 +70,9 @@ impl CreateSnapshot {
         // A store that is partly down still gets a snapshot.
         let layers = Box::pin(LayerRecord::of_values(&self.source)).await.unwrap_or_default();
         let is_named = self.source_name.is_some();
-        new.origin = Some(Origin { is_named, encodings: Some(encodings), layers, ..origin });
+        let default_name = self.default_name.clone().unwrap_or_else(|| self.source.to_string());
+        let place = origin.lineage().is_none().then(|| named_place(&self.source, &default_name));
+        new.origin = Some(Origin { is_named, encodings: Some(encodings), place, layers, ..origin });
         let is_same = |old: &&UnfinishedSnapshot| {
             let has_same_layers =
                 old.encodings().is_none_or(|old| old == encodings) && encodings.can_reuse(old.encodings());

@@ -92,6 +92,15 @@ async fn lost_moment_is_listed_again_and_keeps_unchanged_values() {
 }
 
 #[tokio::test]
+async fn lost_moments_with_progress_have_no_limit() {
+    let keys = Vec::from_iter("b c d e f g h i j k l m n o p".split(' '));
+    let ((source, _), repository) = (source(&keys).await, repository(&stores()[0]));
+    let snapshot = repository.create(&source).await.unwrap();
+    assert_eq!(repository.unfinished().await.unwrap(), []);
+    assert_eq!(restored(&repository, &snapshot).await, values(&source).await);
+}
+
+#[tokio::test]
 async fn too_many_lost_moments_fail_and_are_resumed_at_a_new_one() {
     let ((source, script), repository) = (source(&["p"; 11]).await, repository(&stores()[0]));
     assert_eq!(repository.create(&source).await.unwrap_err().kind(), ErrorKind::Unavailable);
