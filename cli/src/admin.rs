@@ -82,11 +82,12 @@ impl Admin {
     pub(crate) async fn of_logs(
         arguments: &AdminArgs,
         open: impl Future<Output = Result<Store, CliError>>,
+        is_authorized: log_metrics::Authorization,
     ) -> Result<Option<Self>, CliError> {
         if arguments.admin_listen.is_none() {
             return Ok(None);
         }
-        let mut admin = Self::new(Phase::Observer(Arc::new(LogMetrics::new(open.await?))));
+        let mut admin = Self::new(Phase::Observer(Arc::new(LogMetrics::new(open.await?, is_authorized))));
         admin.listen_and_print(arguments).map(|()| Some(admin))
     }
 

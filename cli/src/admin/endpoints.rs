@@ -73,7 +73,15 @@ impl Endpoints {
             },
             "/metrics" => {
                 let phase = self.phase.borrow().clone();
-                let logs = if let Phase::Observer(logs) = phase { Some(logs.read().await) } else { None };
+                let logs = match phase {
+                    Phase::Observer(logs) if !(logs.is_authorized)(request.headers()) => {
+                        let text =
+                            "the access token is missing or wrong; give LEASEHOLD_UI_TOKEN as the password\n";
+                        return response(StatusCode::UNAUTHORIZED, text);
+                    }
+                    Phase::Observer(logs) => Some(logs.read().await),
+                    _ => None,
+                };
                 let text = self.exporter.render(|| {
                     self.gauges.get().into_iter().for_each(|record| record());
                     logs.iter().for_each(|logs| logs.record_gauges());

@@ -16,9 +16,13 @@ const TIMEOUT: Duration = Duration::from_secs(8);
 const MAX_AGE: Duration = Duration::from_secs(5);
 const MAX_CONCURRENT_LOGS: usize = 8;
 
+/// A function that returns whether a request with these headers may see the names of logs.
+pub(crate) type Authorization = Box<dyn Fn(&hyper::HeaderMap) -> bool + Send + Sync>;
+
 /// Reads the store only when its metrics are requested.
 pub(super) struct LogMetrics {
     store: Store,
+    pub(super) is_authorized: Authorization,
     /// Callers wait for this lock during a read, so that all of them share it.
     last: Mutex<Arc<Reading>>,
 }
@@ -33,8 +37,8 @@ pub(super) struct Reading {
 }
 
 impl LogMetrics {
-    pub(super) fn new(store: Store) -> Self {
-        Self { store, last: Mutex::default() }
+    pub(super) fn new(store: Store, is_authorized: Authorization) -> Self {
+        Self { store, is_authorized, last: Mutex::default() }
     }
 
     pub(super) async fn read(&self) -> Arc<Reading> {

@@ -2,6 +2,7 @@
 
 mod access;
 mod liveness;
+mod namespaces;
 mod page;
 mod parts;
 mod reader;
@@ -94,8 +95,10 @@ pub(crate) async fn run(arguments: UiArgs, url: String) -> Result<u8, CliError> 
     let listener = TcpListener::bind(&arguments.listen).await.map_err(cannot_listen)?;
     let address = listener.local_addr().map_err(cannot_listen)?;
     let token = std::env::var("LEASEHOLD_UI_TOKEN").ok().filter(|token| !token.is_empty());
-    let access = Access::new(address.ip(), token, arguments.allow_host)?;
-    let admin = Admin::of_logs(&arguments.admin, reader::open_store(&sources.stack));
+    let access = std::sync::Arc::new(Access::new(address.ip(), token, arguments.allow_host)?);
+    let of_metrics = access.clone();
+    let is_authorized = Box::new(move |headers: &_| of_metrics.is_authorized(headers));
+    let admin = Admin::of_logs(&arguments.admin, reader::open_store(&sources.stack), is_authorized);
     let _admin = signals.run_until_terminated(Box::pin(admin)).await?;
     let reader = signals.run_until_terminated(Box::pin(StatusReader::start(sources))).await?;
     let url = format!("http://{address}/");

@@ -94,15 +94,12 @@ fn ui_shows_the_lag_and_the_problems_of_groups() {
     let log = |line: &str| store.run(["log"].into_iter().chain(line.split(' '))).expect(0);
     store.run_with_stdin(["log", "append", "jobs"], &b"private\n".repeat(38)).expect(0);
     let ui = Ui::start(store.command(["ui"]));
-    ui.wait_for(&[
-        "<h1>1 warning</h1>",
-        "No group reads the 38 messages of “jobs”",
-        "the oldest is from ",
-        ">38<",
-    ]);
+    ui.wait_for(&[HEALTHY, ">no group<", ">38<"]);
     log("consume jobs --group mailer --ttl 10m --count 1 -- true");
     assert!(!ui.wait_for(&["<h1>1 warning</h1>", ">mailer<", ">no worker<", ">37<"]).contains("private"));
-    let worker = Running::start(store.command("log consume jobs --group mailer -- sleep 600".split(' ')));
+    let worker = Running::start(
+        store.command("log consume jobs --group mailer --grace-period 0s -- sleep 600".split(' ')),
+    );
     ui.wait_for(&[HEALTHY, ">behind<"]);
     worker.signal("TERM");
     worker.wait();
@@ -154,7 +151,9 @@ fn ui_with_missing_copy_shows_the_rest() {
     let ui = Ui::start(combined.command(&["ui"]));
     ui.wait_for(&["Store “copy 1” cannot be read", "does not follow the primary", ">scheduler<"]);
     fs::rename(&unmounted, &copy).unwrap();
-    ui.wait_for(&["<h1>1 warning</h1>", ">complete as of "]);
+    ui.wait_for(&[HEALTHY, ">complete as of "]);
+    fs::rename(&copy, &unmounted).unwrap();
+    assert!(!ui.wait_for(&["Store “copy 1” cannot be read"]).contains(">complete as of "));
 }
 
 #[test]
@@ -240,12 +239,65 @@ fn ui_with_damaged_records_shows_the_rest() {
 fn ui_continues_after_store_is_replaced() {
     let store = TestStore::new();
     let ui = Ui::start(store.command(["ui"]));
-    ui.wait_for(&["<h1>1 warning</h1>", "Nothing found here", "the layer namespace"]);
+    ui.wait_for(&["<h1>1 warning</h1>", "Nothing found here"]);
     fs::remove_dir_all(store.path()).unwrap();
     ui.wait_for(&["<b>The store cannot be read</b> <span>open in fs:"]);
     store.run(["init"]).expect(0);
     store.run(["lock", "released", "--", "true"]).expect(0);
     ui.wait_for(&[HEALTHY]);
+}
+
+#[test]
+fn ui_in_browser_is_green_only_for_a_healthy_store() {
+    let Some(mut browser) = Browser::start() else { return };
+    let store = TestStore::new();
+    let ui = Ui::start(store.command(["ui"]));
+    browser.call("Page.navigate", json!({"url": format!("http://{}/", ui.address)}));
+    store.run(["put", "folder/key", "value"]).expect(0);
+    browser.wait_for_text("No problems found");
+    for line in ["lock shard-1 -- true", "elect ended -- true"] {
+        store.run(line.split(' ')).expect(0);
+    }
+    store.run_with_stdin(["log", "append", "events"], b"one\n").expect(0);
+    browser.wait_for_text("no group");
+    browser.wait_for_text("No problems found");
+    fs::rename(store.path(), store.path().with_extension("away")).unwrap();
+    browser.wait_for_text("The store cannot be read");
+}
+
+#[test]
+fn ui_names_a_forgotten_namespace_beside_a_mirror() {
+    let combined = Combined::new("{ home = 'fs:a', copies = ['fs:b'] }");
+    let file = "store = { home = 'fs:a', copies = ['fs:b'] }\nlayer = [{ namespace = { name = 'shop' } }]";
+    fs::write(combined.0.path().join("shop.toml"), file).unwrap();
+    combined.run(&["log", "create", "orders", "--store", "shop.toml"]);
+    combined.run(&["maintain"]);
+    Ui::start(combined.command(&["ui"])).wait_for(&["<h1>1 warning</h1>", "logs of “shop” are not shown"]);
+}
+
+#[test]
+fn ui_shows_a_lock_with_a_waiter_first() {
+    let store = TestStore::new();
+    let _held = ["a", "z"].map(|name| hold(&store, &["lock", name, "--ttl", "60s"]));
+    let _waiter = Running::start(store.command(["lock", "z", "--node", "waiter", "--", "true"]));
+    let page = Ui::start(store.command(["ui"])).wait_for(&[">waiter<", ">a<"]);
+    assert!(page.find(">z<") < page.find(">a<"));
+}
+
+#[test]
+fn ui_metrics_need_the_token_of_the_page() {
+    let (store, port) = (TestStore::new(), leasehold_fault_proxy::ReservedPort::new().unwrap());
+    let mut command = store.command(["ui", "--admin-listen", &port.address().to_string()]);
+    command.env("LEASEHOLD_UI_TOKEN", "0123456789abcdef");
+    let admin = Ui { address: port.address().to_string(), ..Ui::start(command) };
+    for (path, password, status) in
+        [("metrics", "", 401), ("metrics", "0123456789abcdef", 200), ("readyz", "", 200)]
+    {
+        let credentials = STANDARD.encode(format!("any:{password}"));
+        let response =
+            admin.request(&format!("GET /{path} HTTP/1.1\r\nHost: a\r\nAuthorization: Basic {credentials}"));
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{response}");
+    }
 }
 
 #[test]

@@ -379,10 +379,12 @@ async fn read_owners<F: Future<Output = Result<Option<ShardOwner>>>>(
             async move { Ok(number.map(|number| (ShardId::new(number), entry.key))) }
         })
         .map_ok(|(shard, key)| async move {
-            let Some((record, age)) = Driver::new(store.clone(), key).record().await? else {
-                return Ok(None);
-            };
-            owner(shard, record, age).await
+            match Driver::new(store.clone(), key).record().await {
+                Ok(Some((record, age))) => owner(shard, record, age).await,
+                // A lock can have the name of a shard.
+                Err(error) if error.kind() == leasehold_core::ErrorKind::InvalidInput => Ok(None),
+                result => result.map(|_| None),
+            }
         })
         .try_buffered(MAX_CONCURRENT_READS)
         .try_filter_map(|owner| async move { Ok(owner) })

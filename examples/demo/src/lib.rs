@@ -99,6 +99,7 @@ async fn run_demo(mut args: DemoArgs, store: Option<Store>, node_arguments: Vec<
 async fn run_and_verify(files: &Files, store: &Store, cluster: &mut Cluster) -> Result<(u8, String)> {
     let seed = cluster.task.args.seed.unwrap_or_default();
     cluster.view.print(&format!("{} files, {} bytes, seed {seed}", files.files.len(), files.bytes));
+    cluster.view.print(&format!("namespace {}", cluster.task.namespace));
     for (reason, count) in &files.skipped {
         cluster.view.print(&format!("skipped {count} {reason}"));
     }

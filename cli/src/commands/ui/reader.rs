@@ -13,11 +13,12 @@ use leasehold::{
 };
 use leasehold_operations::{
     health::{Health, Section, Survey, composites, snapshots, times::within},
-    stores::open::shared_stack,
+    stores::{open::shared_stack, paths::databases},
 };
 use tokio::sync::OnceCell;
 
 use super::{
+    namespaces::{self, NamespaceSearch},
     parts::{cluster, locks},
     records::RecordCache,
 };
@@ -59,6 +60,7 @@ pub(super) struct StatusReader {
     /// Kept between updates, because it measures the time between heartbeats.
     members: OnceCell<Members>,
     cache: RecordCache,
+    namespaces: NamespaceSearch,
 }
 
 impl StatusReader {
@@ -81,6 +83,7 @@ impl StatusReader {
             opened: None,
             members: OnceCell::new(),
             cache: RecordCache::default(),
+            namespaces: NamespaceSearch::default(),
         })
     }
 
@@ -88,7 +91,12 @@ impl StatusReader {
         let (time, reloaded) = (SystemClock.wall(), self.reload());
         let Survey { stores, migrations, open_may_write, .. } =
             Survey::of(&self.sources.stack, READ_TIMEOUT).await;
-        let opened = match (reloaded, self.opened.take().filter(|_| !open_may_write)) {
+        let stack = &self.sources.stack;
+        let is_single = stack.members().is_empty();
+        // An open file stays readable after it was moved. The survey opens underlying stores itself.
+        let is_file = is_single && (!stack.directories().is_empty() || databases(stack).next().is_some());
+        let is_current = !open_may_write && !is_file && stores.findings.is_empty();
+        let opened = match (reloaded, self.opened.take().filter(|_| is_current)) {
             (Err(error), _) => Err(error),
             (_, Some(opened)) => Ok(opened),
             _ => open(&self.sources.stack, open_may_write).await,
@@ -98,10 +106,15 @@ impl StatusReader {
             Ok(opened) => {
                 let (mut sections, others) =
                     tokio::join!(self.read_store(&opened), self.read_others(Some(&opened.store)));
-                let is_single = self.sources.stack.members().is_empty();
-                if is_single && self.cache.is_empty() && sections.iter().chain(&others).all(Section::is_empty)
-                {
-                    sections.push(nothing_found());
+                let is_of_programs =
+                    |it: &&Section| matches!(it.title, "Nodes" | "Shards" | "Leaders" | "Locks" | "Logs");
+                if sections.iter().filter(is_of_programs).all(Section::is_empty) {
+                    // An empty store is also what a mistyped prefix shows.
+                    let needs_values =
+                        is_single && self.cache.is_empty() && others.iter().all(Section::is_empty);
+                    let search = self.namespaces.read(&opened.store, needs_values).err_into();
+                    sections
+                        .extend(Some(section(namespaces::TITLE, search).await).filter(|it| !it.is_empty()));
                 }
                 // A store that was replaced, by a restore or by `set-copies`, must be opened again.
                 let may_be_replaced = |section: &Section| match section.title {
@@ -120,7 +133,7 @@ impl StatusReader {
                 (vec![Section::failed("The store", error.message)], self.read_others(None).await)
             }
         };
-        if !self.sources.stack.members().is_empty() {
+        if !is_single {
             sections.extend([stores].into_iter().chain((!migrations.rows.is_empty()).then_some(migrations)));
         }
         sections.extend(others);
@@ -204,17 +217,6 @@ impl StatusReader {
         }
         join_all(reads).await
     }
-}
-
-/// Returns the section for a store without records, which is also what a mistyped prefix has.
-fn nothing_found() -> Section {
-    let mut section = Section::new("Records", &[]);
-    section.warning(
-        "Nothing found here: no lock, node or log".to_owned(),
-        "if programs use a namespace, name it as the prefix of the bucket, or in a stack file with the layer \
-         namespace; leasehold ls shows the folders",
-    );
-    section
 }
 
 /// Runs `read` with a time limit.

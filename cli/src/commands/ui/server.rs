@@ -1,6 +1,6 @@
 //! [`Server`]: responds to HTTP requests for the page.
 
-use std::{convert::Infallible, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use http_body_util::Full;
 use hyper::{
@@ -17,12 +17,15 @@ use crate::http_server;
 /// The time limit for a connection, which has one request.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The age of the oldest update that a browser receives. A page that was just opened looks current.
+const MAX_PAGE_AGE: Duration = Duration::from_secs(5);
+
 /// Allows only the two files of this server, and no inline script or style.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
                       img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 pub(super) struct Server {
-    access: Access,
+    access: Arc<Access>,
     interval: Duration,
     /// Requests wait for this lock during an update, so that all browsers share one.
     cache: Mutex<Cache>,
@@ -36,7 +39,7 @@ struct Cache {
 }
 
 impl Server {
-    pub(super) fn new(access: Access, reader: StatusReader, interval: Duration) -> Self {
+    pub(super) fn new(access: Arc<Access>, reader: StatusReader, interval: Duration) -> Self {
         let cache = Cache { reader, page: Bytes::new(), expires: Duration::ZERO };
         Self { access, interval, cache: Mutex::new(cache) }
     }
@@ -72,13 +75,13 @@ impl Server {
         }
     }
 
-    /// Returns the page. Reads the store if the last update is older than the interval.
+    /// Returns the page. Reads the store unless the last update is recent.
     async fn page(&self) -> Bytes {
         let mut cache = self.cache.lock().await;
         if SystemClock.boottime() >= cache.expires {
             let status = Box::pin(cache.reader.read()).await;
             cache.page = page::render(&status, self.interval).into_string().into();
-            cache.expires = SystemClock.boottime() + self.interval;
+            cache.expires = SystemClock.boottime() + self.interval.min(MAX_PAGE_AGE);
         }
         cache.page.clone()
     }

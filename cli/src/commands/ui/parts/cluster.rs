@@ -105,7 +105,7 @@ pub(in crate::commands::ui) async fn leaders(
         let (name, leader) = (view.name.as_str(), view.node.name());
         let fact = format!("Election “{name}” has no leader");
         let (health, state) = match liveness {
-            _ if !view.is_led() => (section.warning(fact, format!("{leader} has resigned")), "no leader"),
+            _ if !view.is_led() => (Health::Good, "resigned"),
             Liveness::Expired(silence) => {
                 let detail = format!("{leader} has not renewed for {}; start a candidate", rounded(silence));
                 (section.problem(fact, detail), "expired")

@@ -52,7 +52,10 @@ pub(in crate::commands::ui) async fn read(store: &Store, cache: &RecordCache) ->
         }
         Ok(Some((lock, holders)))
     };
-    for (lock, holders) in read_each(&mut section, cache, locks.names(), read).await? {
+    let mut held = read_each(&mut section, cache, locks.names(), read).await?;
+    // The page shows only the first rows.
+    held.sort_by_key(|(lock, _)| !matches!(lock, LockInfo::Lock(view) if !view.queue.is_empty()));
+    for (lock, holders) in held {
         add_row(&mut section, &lock, &holders);
     }
     Ok(section)

@@ -9,7 +9,7 @@ use leasehold::{
 };
 use leasehold_operations::health::{
     Health, Section, logs,
-    times::{ago, rounded, since},
+    times::{rounded, since},
 };
 
 use super::read_each;
@@ -32,19 +32,12 @@ pub(in crate::commands::ui) async fn read(
             // The cache mixes records of different times, which can look like damage.
             _ => read_status(store, name).await?,
         };
-        let oldest = match status.groups.is_empty() {
-            true => Log::open(cached, name).await?.oldest_message(&status).await?,
-            false => None,
-        };
-        Ok(Some((name.to_owned(), status, oldest)))
+        Ok(Some((name.to_owned(), status)))
     };
-    for (name, status, oldest) in read_each(&mut section, cache, names, read).await? {
+    for (name, status) in read_each(&mut section, cache, names, read).await? {
         if status.groups.is_empty() && status.messages() > 0 {
-            let messages = output::count(status.messages(), "message", "messages");
-            let age = oldest.map(|time| format!("the oldest is from {}; ", ago(since(time))));
-            let detail = age.unwrap_or_default() + "if the log is a queue, start leasehold log consume";
-            let health = section.warning(format!("No group reads the {messages} of “{name}”"), detail);
-            section.row(health, [name.as_str(), "no group", &status.messages().to_string()]);
+            // Plain readers leave no record.
+            section.row(Health::Good, [name.as_str(), "no group", &status.messages().to_string()]);
         } else {
             logs::add_with(&mut section, &name, &status, |section, group| report_lag(section, &name, group));
         }
