@@ -12,6 +12,7 @@
 
 mod command;
 mod containment;
+mod death_guard;
 mod descendants;
 mod fork;
 mod held_resource;

@@ -62,7 +62,7 @@ enum IdsCommand {
         range: String,
         /// The first unused id of the range; the ids before it are not released
         #[arg(long, value_name = "ID")]
-        from: Option<u64>,
+        from: u64,
         /// Print one line of JSON
         #[arg(long)]
         json: bool,
@@ -79,7 +79,7 @@ pub(crate) async fn run(arguments: IdsArgs, url: String) -> Result<u8, CliError>
             print(&with_ids(&url, name, async |ids| ids.split(range, parts).await).await?, json)?;
         }
         IdsCommand::Release { name, range, from, json } => {
-            let range = parse_unused(&range, from)?;
+            let range = parse_unused(&range, Some(from))?;
             let released = json!({"released": {"start": range.position(), "end": range.end()}});
             with_ids(&url, name, async |ids| ids.release(range).await).await?;
             if json {

@@ -12,6 +12,7 @@ use tokio::signal::unix::{self, SignalKind};
 
 use super::{
     containment,
+    death_guard::DeathGuard,
     descendants::{children, reap_children, signal_descendants},
     fork::try_wait,
     launcher::Launcher,
@@ -26,6 +27,7 @@ pub(super) struct RunningCommand {
     child_signals: unix::Signal,
     is_contained: bool,
     status: Option<ExitStatus>,
+    _guard: Option<DeathGuard>,
 }
 
 impl RunningCommand {
@@ -57,12 +59,16 @@ impl RunningCommand {
         let child_signals = unix::signal(SignalKind::child()).map_err(cannot_start)?;
         let launcher = Launcher::start(command).map_err(cannot_start)?;
         // This fails only if this process leads a process group already.
+        let mut guard = None;
         if setsid().is_ok() {
             own_processes::recognize(own_children);
+            if cfg!(not(target_os = "linux")) {
+                guard = Some(DeathGuard::start(launcher.id).map_err(cannot_start)?);
+            }
         }
         // If the command ran earlier, a Ctrl-Z for it could stop the renewals, too.
         launcher.release();
-        Ok(Self { launcher, child_signals, is_contained, status: None })
+        Ok(Self { launcher, child_signals, is_contained, status: None, _guard: guard })
     }
 
     pub(super) fn id(&self) -> Pid {

@@ -10,6 +10,7 @@
 use std::{
     env,
     ffi::{OsStr, OsString},
+    fs::File,
     io,
     os::unix::process::ExitStatusExt,
     process::{self, Command, ExitStatus},
@@ -18,7 +19,7 @@ use std::{
 };
 
 use leasehold::{Clock, SystemClock};
-use nix::unistd::{getpid, getsid};
+use nix::unistd::{getpgrp, getpid, getsid, tcgetpgrp};
 use rustix::process::{Pid, Signal, kill_process};
 use signal_hook::{
     consts::SIGCHLD,
@@ -109,7 +110,9 @@ fn watch(id: Pid, mut signals: SignalsInfo<WithOrigin>) -> io::Result<(ExitStatu
             // the ID of the session can be 0.
             let is_forwarded = |signal: &Signal| {
                 let leads_session = getsid(None).is_ok_and(|session| session == getpid());
-                origin.process.is_some() || (*signal == Signal::HUP && leads_session)
+                let has_sender =
+                    origin.process.is_some() && (cfg!(target_os = "linux") || !can_be_from_terminal(*signal));
+                has_sender || (*signal == Signal::HUP && leads_session)
             };
             if let Some(signal) = signal.filter(is_forwarded) {
                 let _ = kill_process(id, signal);
@@ -121,6 +124,14 @@ fn watch(id: Pid, mut signals: SignalsInfo<WithOrigin>) -> io::Result<(ExitStatu
             return Ok((status, received));
         }
     }
+}
+
+/// Returns `true` if a key sends `signal`, and this process is in the foreground of its terminal.
+///
+/// On macOS, such a signal names the terminal program as its sender.
+fn can_be_from_terminal(signal: Signal) -> bool {
+    [Signal::INT, Signal::QUIT].contains(&signal)
+        && File::open("/dev/tty").is_ok_and(|terminal| tcgetpgrp(terminal) == Ok(getpgrp()))
 }
 
 /// Returns the arguments of this process with the option that names it as the watchdog.

@@ -17,7 +17,8 @@ fn range_of_a_detached_clone_is_foreign_in_its_original() {
         let workspace = workspace(&format!(
             r#"stack stack.toml "'data'"; $LH init; $LH ids allocate a 10; $LH maintain; cp -a data clone
             $LH detach clone --skip-ids {margin}; $LH ids allocate a 100
-            $LH ids release a "$($LH --store clone ids allocate a 10)""#
+            range=$($LH --store clone ids allocate a 10); start=${{range#a:}}
+            $LH ids release a "$range" --from ${{start%%-*}}"#
         ));
         assert!(workspace.run("$LH ids allocate a 10").stdout.starts_with("a:110-"), "{margin}");
     }

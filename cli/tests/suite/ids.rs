@@ -24,7 +24,8 @@ fn printed_range_can_be_split_and_released() {
     let starts: Vec<&str> = parts.iter().map(|part| part.split(':').nth(1).unwrap()).collect();
     assert_eq!(starts, ["10-340", "340-670", "670-1000"]);
     store.run(["ids", "release", "orders", parts[2], "--from", "900"]).expect(0);
-    let released = store.run(["ids", "release", "orders", parts[0], "--json"]).expect(0).json();
+    let released =
+        store.run(["ids", "release", "orders", parts[0], "--from", "10", "--json"]).expect(0).json();
     assert_eq!(released, serde_json::json!({"released": {"start": 10, "end": 340}}));
     // Released ids are allocated again. Ids that were used or split are not.
     let again = store.run(["ids", "allocate", "orders", "100", "--json"]).expect(0).json();
@@ -41,9 +42,13 @@ fn used_or_invalid_range_is_refused() {
     let range = range.trim();
     store.run(["ids", "release", "orders", range, "--from", "11"]).expect_error(2, "11");
     store.run(["ids", "split", "orders", range, "11"]).expect_error(2, "11 parts");
-    store.run(["ids", "release", "orders", &range.replace("0-10", "0-99")]).expect_error(2, "0-99");
-    store.run(["ids", "release", "orders", range]).expect(0);
-    store.run(["ids", "release", "orders", range]).expect_error(2, "already");
+    store
+        .run(["ids", "release", "orders", &range.replace("0-10", "0-99"), "--from", "0"])
+        .expect_error(2, "0-99");
+    // The text of a range does not show which ids were used.
+    assert!(store.run(["ids", "release", "orders", range]).expect(2).stderr.contains("--from"));
+    store.run(["ids", "release", "orders", range, "--from", "0"]).expect(0);
+    store.run(["ids", "release", "orders", range, "--from", "0"]).expect_error(2, "already");
     store.run(["ids", "split", "orders", range, "2"]).expect_error(2, "already");
     store.run(["ids", "allocate", "orders", "0"]).expect_error(2, "at least one");
     store.run(["ids", "allocate", "a/b", "1"]).expect_error(2, "a/b");

@@ -26,7 +26,11 @@ use super::{
     partial_file,
     transfer::{EXCLUDE_HELP, TransferArgs, Transferred, has_etag, is_equal, lists_etags},
 };
-use crate::{exit::CliError, operation::context, output, store};
+use crate::{
+    exit::{CliError, EXIT_NEGATIVE},
+    operation::context,
+    output, store,
+};
 
 #[derive(Args, Debug)]
 #[command(after_help = format!("\
@@ -34,7 +38,7 @@ Each key becomes a file below DIR. Attributes are not copied. Nothing is written
 symbolic links in it are not followed. A new DIR gets mode 700. A replaced file keeps its permissions, \
 owner and group. If the command is interrupted, run it again.
 
-Exits with 1 if anything is skipped: a file that has another content, a damaged value, or a key that \
+Exits with 1 if no key has the prefix, or if anything is skipped: a file that has another content, a damaged value, or a key that \
 cannot be a path, such as ../a, a//b, or a/b beside a. All other keys are copied, except empty ones that \
 end with a slash, which mark folders.
 
@@ -55,10 +59,12 @@ impl ExportArgs {
     pub(super) async fn run(mut self, url: &str) -> Result<(), CliError> {
         let stack = Stack::from_url(url)?;
         self.transfer.check_apart(&stack)?;
+        self.transfer.check_patterns()?;
         let (store, prefix) = (self.prepare(url, &stack).await?, &self.transfer.prefix);
         let (omitted, mut internal, mut files) = (OmittedNames::default(), 0, Files::default());
-        let (mut omits_logs, encoded) = (false, OnceLock::new());
+        let (mut omits_logs, mut has_keys, encoded) = (false, false, OnceLock::new());
         let mut is_exported = |key: &Key| {
+            has_keys = true;
             if self.transfer.excludes(&key[prefix.len()..]) {
                 return false;
             }
@@ -115,7 +121,13 @@ impl ExportArgs {
         if omits_logs {
             output::print_note("left out logs; save them with leasehold snapshot create, or see --all");
         }
-        self.transfer.report(&totals)
+        self.transfer.report(&totals)?;
+        match has_keys || prefix.is_empty() {
+            true => Ok(()),
+            false => {
+                Err(CliError::new(EXIT_NEGATIVE, format!("no key starts with {prefix:?}; check --prefix")))
+            }
+        }
     }
 
     /// Opens the store, and creates the directory.

@@ -40,6 +40,9 @@ const HAS_LOCK_FILES: &str = "has the lock files of a store, which are not value
 /// The number of new small files that can wait for a commit.
 const MAX_BATCHED_FILES: usize = 1_024;
 
+/// The size of the largest file that is written without a read if a list lacks its key.
+const MAX_UNREAD_BYTES: u64 = 32 << 20;
+
 /// One for each file that is being compared, read, or sent on its own.
 static COPIES: Semaphore = Semaphore::const_new(0);
 
@@ -72,6 +75,7 @@ impl ImportArgs {
         let stack = Stack::from_url(url)?;
         self.transfer.check_apart(&stack)?;
         self.transfer.exclude_named_files();
+        self.transfer.check_patterns()?;
         let TransferArgs { directory, prefix, dry_run, .. } = &self.transfer;
         if !directory.is_dir() {
             return Err(CliError::usage(format!("{directory:?} is not a directory; check the path")));
@@ -175,12 +179,14 @@ impl ImportArgs {
         listed: Listed,
     ) -> leasehold::Result<Transferred> {
         let permit = COPIES.acquire().await.expect("the semaphore is never closed");
+        let size = path.metadata().map_or(0, |file| file.len());
         let is_missing = match listed {
-            Listed::Missing => true,
+            // A bucket can limit the size of a conditional put, and one read costs a large file little.
+            Listed::Missing => size <= MAX_UNREAD_BYTES,
             Listed::Found(value) if has_etag(path, value.clone()).await => return Ok(Transferred::Unchanged),
             Listed::Found(_) | Listed::Unknown => false,
         };
-        let _memory = self.transfer.memory.reserve(path.metadata().map_or(0, |file| file.len())).await;
+        let _memory = self.transfer.memory.reserve(size).await;
         let mut attributes = Attributes::new();
         let compared = async {
             if is_missing {

@@ -136,13 +136,18 @@ impl TransferArgs {
     ///
     /// The path of a directory ends with a slash.
     pub(super) fn excludes(&self, path: &str) -> bool {
-        self.exclude.iter().any(|pattern| pattern.matches(path))
+        // Each pattern records its own match.
+        self.exclude.iter().filter(|pattern| pattern.matches(path)).count() > 0
     }
 
-    /// Also excludes the files below the directory whose whole path is given as a pattern.
+    /// Lets each `--exclude` that is the path of a file in the directory mean that file.
     pub(super) fn exclude_named_files(&mut self) {
-        let named = Vec::from_iter(self.exclude.iter().filter_map(|it| it.as_path_in(&self.directory)));
-        self.exclude.extend(named);
+        self.exclude.iter_mut().for_each(|pattern| pattern.read_as_path_in(&self.directory));
+    }
+
+    /// Fails if an `--exclude` is not valid.
+    pub(super) fn check_patterns(&self) -> Result<(), CliError> {
+        self.exclude.iter().try_for_each(Exclude::check).map_err(CliError::usage)
     }
 
     /// Warns if the prefix looks like the name of a folder, but lacks the slash.
@@ -226,6 +231,9 @@ impl TransferArgs {
     /// Exit code 1 if anything was skipped.
     pub(super) fn report(&self, totals: &Totals) -> Result<(), CliError> {
         let Totals { copied, replaced, bytes, unchanged, skipped } = *totals;
+        for pattern in self.exclude.iter().filter_map(Exclude::if_unused) {
+            output::print_warning(&format!("--exclude {pattern:?} has matched nothing"));
+        }
         match self.json {
             true => output::print_json(&json!({
                 "copied": copied,

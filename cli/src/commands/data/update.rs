@@ -91,7 +91,7 @@ impl UpdateArgs {
             if new.is_empty() {
                 let message = format!(
                     "the command has printed nothing, so {key:?} was not changed; let it print the new value, or \
-                     use put to empty the value"
+                     empty the value with `put --if-match` and the version that `stat` prints"
                 );
                 return Err(CliError::new(EXIT_NEGATIVE, message));
             }

@@ -39,8 +39,9 @@ CMD receives these environment variables:
   LEASEHOLD_ATTEMPT   the number of the attempt, from 1
   LEASEHOLD_TOKEN     a fencing token, which grows with each new worker of the partition
 
-TERM, INT, HUP and QUIT are forwarded to CMD, and the worker leaves the group when CMD has ended. \
-Its message is then delivered again, also after exit code 0. Such a stop uses no attempt.";
+After TERM, INT, HUP or QUIT, the worker leaves the group when its jobs have ended. A job that \
+outlasts --grace-period receives the signal, and its message is delivered again, also after exit \
+code 0. Such a stop uses no attempt.";
 
 const EXAMPLES: &str = "\
 Examples:
@@ -77,7 +78,7 @@ pub(super) struct ConsumeArgs {
     timeout: Option<Duration>,
     /// After a signal, let running jobs finish for this time before they receive it. A second
     /// signal is forwarded at once
-    #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration::parse)]
+    #[arg(long, value_name = "DURATION", default_value = "20s", value_parser = duration::parse)]
     grace_period: Duration,
     /// The time before a message that has failed is delivered again
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = duration::parse)]

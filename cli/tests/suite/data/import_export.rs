@@ -279,6 +279,41 @@ fn import_excludes_a_file_that_is_named_with_the_directory() {
 }
 
 #[test]
+fn each_spelling_of_an_existing_path_excludes_only_that_path() {
+    let workspace = Workspace::new(
+        "mkdir -p 'in/app/[id]' in/app/d 'in/a/Taxes [2025]' 'in/{x'
+        touch 'in/app/[id]/1' in/app/d/2 'in/a/Taxes [2025]/3' 'in/{x/4'",
+    );
+    let spellings = ["app/[id]", "./app/[id]/", "/app//[id]", "in/app/[id]/", "$PWD/in/a/../app/[id]"];
+    for (store, path) in spellings.into_iter().enumerate() {
+        let patterns =
+            format!("--exclude \"{path}\" --exclude 'Taxes [2025]/' --exclude '{{x' --exclude typo");
+        let script = format!("export LEASEHOLD_STORE=s{store}; $LH init; $LH import in {patterns}");
+        let warnings = workspace.run(&script).expect(0).stderr;
+        assert!(warnings.contains("\"typo\" has matched") && warnings.lines().count() == 1, "{warnings}");
+        assert_eq!(
+            workspace.run(&format!("$LH --store s{store} ls")).expect(0).stdout,
+            "app/d/2\n",
+            "{path}"
+        );
+    }
+}
+
+#[test]
+fn export_of_a_prefix_without_keys_fails() {
+    let workspace =
+        Workspace::new("$LH init data; $LH --store data export empty; $LH --store data put a/1 1");
+    workspace.run("$LH --store data export out --prefix a/").expect(0);
+    assert!(
+        workspace
+            .run("$LH --store data export out --prefix typo/")
+            .expect(1)
+            .stderr
+            .contains("no key starts")
+    );
+}
+
+#[test]
 fn replaced_value_keeps_its_attributes_except_for_checksums() {
     let workspace = Workspace::new("$LH init data; mkdir in; echo new > in/k");
     for replace in ["import in --replace", "update k -- echo new"] {

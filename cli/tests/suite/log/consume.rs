@@ -65,12 +65,16 @@ fn job_of_a_paused_worker_is_ended() {
     wait_for("the job has ended", || (!is_running(job)).then_some(()));
 }
 
+fn without_grace() -> String {
+    format!("{ONE_ATTEMPT} --grace-period 0s")
+}
+
 #[test]
 fn stop_by_a_signal_uses_no_attempt() {
     let store = TestStore::new();
     append(&store, "a\n");
     for (signal, code) in [("TERM", 143), ("INT", 130)] {
-        let worker = start(&store, ONE_ATTEMPT, "echo $LEASEHOLD_ATTEMPT; exec sleep 600");
+        let worker = start(&store, &without_grace(), "echo $LEASEHOLD_ATTEMPT; exec sleep 600");
         assert_eq!(worker.next_line(), "1");
         worker.signal(signal);
         worker.wait().expect(code);
@@ -83,7 +87,8 @@ fn stopped_job_that_exits_with_0_is_not_committed() {
     let store = TestStore::new();
     append(&store, "a\n");
     for (signal, code) in [("TERM", 143), ("HUP", 129)] {
-        let worker = start(&store, ONE_ATTEMPT, "trap 'exit 0' TERM HUP; echo; while sleep 0.01; do :; done");
+        let worker =
+            start(&store, &without_grace(), "trap 'exit 0' TERM HUP; echo; while sleep 0.01; do :; done");
         worker.next_line();
         worker.signal(signal);
         worker.wait().expect(code);
@@ -97,7 +102,7 @@ fn grace_period_lets_the_job_finish_and_starts_no_other() {
     append(&store, "a\nb\n");
     // The job continues after its worker has received the signal.
     let script = "until test -s worker; do sleep 0.01; done; kill $(cat worker); sleep 0.3; cat";
-    let worker = start(&store, "--grace-period 10m", script);
+    let worker = start(&store, "--jobs 1", script);
     fs::write(store.path().with_file_name("worker"), worker.id().to_string()).unwrap();
     assert_eq!(worker.wait().expect(143).stdout, "a\n");
     assert_eq!(group(&store)["lag"], 1);

@@ -27,7 +27,7 @@ use crate::support::{Outcome, Running, TestStore, leasehold, run, wait_for};
 
 const WORKERS: usize = 3;
 
-const CONSUME: &str = "log consume jobs --group g --ttl 3s --jobs 2 --max-poll-interval 200ms --retry-delay 1ms \
+const CONSUME: &str = "log consume jobs --group g --grace-period 0s --ttl 3s --jobs 2 --max-poll-interval 200ms --retry-delay 1ms \
                        --max-attempts 6 --dead-letters dead -- sh -c";
 
 /// The first job of a message `hold` has a child that ignores TERM and never ends.

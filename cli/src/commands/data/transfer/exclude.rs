@@ -1,18 +1,23 @@
 //! The patterns of `--exclude`, which mean what they do for rsync and rclone.
 
 use std::{
-    path::{Path, absolute},
-    str::FromStr,
+    path::{Path, PathBuf, absolute},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use glob::{MatchOptions, Pattern};
+
+use super::resolve;
 
 /// The explanation for `--help`.
 pub(in crate::commands::data) const HELP: &str = "\
 A PATTERN matches the end of a path below DIR, or all of it if it starts with a slash. * and ? do not \
 match a slash, and ** matches any number of directories. A directory is excluded with its content. \
-With a slash at its end, a PATTERN matches only directories. For import, it can also be the path of \
-an existing file or directory in DIR, as the shell completes it.";
+With a slash at its end, a PATTERN matches only directories. For import, the path of an existing \
+file or directory in DIR means that path, also as the shell completes it.";
 
 const OPTIONS: MatchOptions = MatchOptions {
     case_sensitive: true,
@@ -24,49 +29,72 @@ const OPTIONS: MatchOptions = MatchOptions {
 #[derive(Clone, Debug)]
 pub(super) struct Exclude {
     text: String,
-    pattern: Pattern,
-    is_for_directories: bool,
+    /// The error says why the text is no pattern. It can still be a path.
+    patterns: Result<Vec<Pattern>, String>,
+    has_matched: Arc<AtomicBool>,
 }
 
 impl Exclude {
-    /// Reads the text as a path, as a shell completes it. Returns the pattern for that file, if it
-    /// exists below `directory`, and the text names no file as a pattern.
-    pub(super) fn as_path_in(&self, directory: &Path) -> Option<Self> {
-        if directory.join(self.text.trim_start_matches('/')).symlink_metadata().is_ok() {
-            return None;
+    /// Reads the text as a path if that exists below `directory`, or as a shell completes it.
+    pub(super) fn read_as_path_in(&mut self, directory: &Path) {
+        let exists = |path: &PathBuf| path.symlink_metadata().is_ok();
+        let escaped = |text: &str| Pattern::escape(text).replace('{', "[{]");
+        let completed = || {
+            let path = absolute(&self.text).ok().filter(exists)?;
+            let path = resolve(path.parent()?).join(path.file_name()?);
+            pattern(&format!("/{}", escaped(path.strip_prefix(resolve(directory)).ok()?.to_str()?))).ok()
+        };
+        if exists(&directory.join(self.text.trim_start_matches('/'))) {
+            if let Ok(path) = pattern(&escaped(&self.text)) {
+                self.patterns = Ok(vec![path]);
+            }
+        } else if let Some(path) = completed() {
+            self.patterns = Ok(vec![path]);
         }
-        let path = absolute(&self.text).ok().filter(|path| path.symlink_metadata().is_ok())?;
-        let relative = path.strip_prefix(absolute(directory).ok()?).ok()?.to_str()?;
-        format!("/{}", Pattern::escape(relative)).parse().ok()
+    }
+
+    /// Returns an error if the text is neither a pattern nor a path.
+    pub(super) fn check(&self) -> Result<(), String> {
+        self.patterns.as_ref().map(drop).map_err(|reason| format!("--exclude {:?}: {reason}", self.text))
     }
 
     /// Returns whether the pattern matches a relative path, or a directory above it.
     ///
     /// The path of a directory ends with a slash.
     pub(super) fn matches(&self, path: &str) -> bool {
-        let matches = |path| self.pattern.matches_with(path, OPTIONS);
-        path.match_indices('/').any(|(end, _)| matches(&path[..end]))
-            || !self.is_for_directories && matches(path)
+        let matches = |path| self.patterns.iter().flatten().any(|it| it.matches_with(path, OPTIONS));
+        let is_match = path.match_indices('/').any(|(end, _)| matches(&path[..end]))
+            || !self.text.ends_with('/') && matches(path);
+        self.has_matched.fetch_or(is_match, Ordering::Relaxed);
+        is_match
+    }
+
+    /// Returns the text if it has matched no path so far.
+    pub(super) fn if_unused(&self) -> Option<&str> {
+        (!self.has_matched.load(Ordering::Relaxed)).then_some(&self.text)
     }
 }
 
-impl FromStr for Exclude {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let anchored = text.strip_prefix('/').or_else(|| text.strip_prefix("./"));
-        let path = anchored.unwrap_or(text).trim_end_matches('/');
-        if path.is_empty() {
-            return Err("it names no file; use a pattern such as '*.tmp' or '/build/'".to_owned());
-        }
-        // rclone reads braces as alternatives. As plain characters, they would exclude nothing.
-        if path.replace("[{]", "").contains('{') {
-            return Err("braces are not supported; repeat --exclude, or write [{] for a brace".to_owned());
-        }
-        let pattern = if anchored.is_some() { path.to_owned() } else { format!("**/{path}") };
-        let pattern = Pattern::new(&pattern).map_err(|error| error.msg.to_owned())?;
-        Ok(Self { text: text.to_owned(), pattern, is_for_directories: text.ends_with('/') })
+impl From<&str> for Exclude {
+    fn from(text: &str) -> Self {
+        // A folder such as `Taxes [2025]` can be anywhere, and an export does not know it yet.
+        let literal = pattern(&Pattern::escape(text));
+        let patterns = pattern(text).map(|pattern| [pattern].into_iter().chain(literal).collect());
+        Self { text: text.to_owned(), patterns, has_matched: Arc::default() }
     }
+}
+
+fn pattern(text: &str) -> Result<Pattern, String> {
+    let is_anchored = text.starts_with('/') || text.starts_with("./");
+    let path = Vec::from_iter(text.split('/').filter(|segment| !matches!(*segment, "" | "."))).join("/");
+    if path.is_empty() {
+        return Err("it names no file; use a pattern such as '*.tmp' or '/build/'".to_owned());
+    }
+    // rclone reads braces as alternatives. As plain characters, they would exclude nothing.
+    if path.replace("[{]", "").contains('{') {
+        return Err("braces are not supported; repeat --exclude, or write [{] for a brace".to_owned());
+    }
+    Pattern::new(&if is_anchored { path } else { format!("**/{path}") }).map_err(|error| error.msg.to_owned())
 }
 
 #[cfg(test)]
@@ -86,7 +114,7 @@ mod tests {
             ("[{]?[0-9]", &["{ä1"], &["{/1", "{ab"]),
         ];
         for (text, excluded, copied) in cases {
-            let pattern: Exclude = text.parse().unwrap();
+            let pattern = Exclude::from(text);
             excluded.iter().for_each(|path| assert!(pattern.matches(path), "{text} misses {path}"));
             copied.iter().for_each(|path| assert!(!pattern.matches(path), "{text} matches {path}"));
         }
@@ -95,7 +123,7 @@ mod tests {
     #[test]
     fn pattern_that_would_match_nothing_is_refused() {
         for text in ["", "/", "*.{a,b}", "[a", "a**"] {
-            assert!(text.parse::<Exclude>().is_err(), "{text}");
+            assert!(Exclude::from(text).check().is_err(), "{text}");
         }
     }
 }
