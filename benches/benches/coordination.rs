@@ -53,7 +53,7 @@ fn main() {
 }
 
 fn open(runtime: &Runtime, path: &Path) -> Store {
-    Store::new(runtime.block_on(async { Fs::open(path).durable(false).await }).unwrap())
+    Store::new(runtime.block_on(async { Fs::open(path).create(true).durable(false).await }).unwrap())
 }
 
 fn connect(runtime: &Runtime, store: Store) -> Leases {

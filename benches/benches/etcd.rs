@@ -51,7 +51,7 @@ fn main() {
 }
 
 fn connect(runtime: &Runtime, server: &EtcdServer) -> Store {
-    let etcd = Etcd::connect([server.address()]).prefix("bench");
+    let etcd = Etcd::connect([server.address()]).create(true).prefix("bench");
     Store::new(runtime.block_on(async { etcd.await }).unwrap())
 }
 

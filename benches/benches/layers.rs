@@ -223,7 +223,8 @@ fn disk(runtime: &Runtime) -> bool {
     let memory = Store::new(Memory::new());
     let bucket = memory.clone().layer(FaultInjection::new().delay(1.0, MAX_DELAY));
     let (cached, foyer) = runtime.block_on(async {
-        let directory = Store::new(Fs::open(directories[0].path()).durable(false).await.unwrap());
+        let directory =
+            Store::new(Fs::open(directories[0].path()).create(true).durable(false).await.unwrap());
         let cache = Cache::bounded_staleness(MEMORY as u64, Duration::from_secs(3600));
         let cached = bucket.clone().layer(cache.on_disk(directory, CAPACITY));
         let device = foyer::FsDeviceBuilder::new(directories[1].path()).with_capacity(CAPACITY as usize);
@@ -374,7 +375,9 @@ fn batch(runtime: &Runtime) -> bool {
     for (name, keys) in [("existing keys", KEYS), ("new keys", usize::MAX)] {
         let directories = [(); 3].map(|()| tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap());
         let open = |index: usize| {
-            Store::new(runtime.block_on(Fs::open(directories[index].path()).into_future()).unwrap())
+            Store::new(
+                runtime.block_on(Fs::open(directories[index].path()).create(true).into_future()).unwrap(),
+            )
         };
         let unbatched = open(0);
         let batched = open(1).layer(Batch::group_commit());

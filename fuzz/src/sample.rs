@@ -22,7 +22,7 @@ impl Sample {
     pub(crate) fn read(archive: &[u8], name: &str, is_kept: fn(&str) -> bool) -> Self {
         let directory = unpack(archive);
         let read = async {
-            let store = Store::new(Fs::open(directory.path().join(name)).create(false).durable(false).await?);
+            let store = Store::new(Fs::open(directory.path().join(name)).durable(false).await?);
             let mut values = BTreeMap::new();
             for entry in store.list("").all().await?.into_iter().filter(|entry| is_kept(&entry.key)) {
                 let value = store.get(&entry.key).await?.expect("a listed key exists");

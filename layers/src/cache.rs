@@ -253,7 +253,7 @@ impl Cache {
     /// # use leasehold_memory::Memory;
     /// # let (bucket, directory) = (Memory::new(), Memory::new());
     /// // In a program, these are a bucket and a directory:
-    /// // leasehold::open("s3://bucket") and Fs::open("/var/cache/app").durable(false).
+    /// // leasehold::open("s3://bucket") and Fs::open("/var/cache/app").create(true).
     /// let (bucket, directory) = (Store::new(bucket), Store::new(directory));
     /// let store = bucket.layer(Cache::revalidate(64 << 20).on_disk(directory, 100 << 30));
     /// ```

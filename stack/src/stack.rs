@@ -22,6 +22,7 @@ mod source;
 mod upgrade;
 
 use std::{
+    env,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -242,10 +243,16 @@ impl Place<'_> {
             Some(scheme @ ("fs" | "sqlite")) => url.split_at(scheme.len() + 1),
             Some(_) => return url.to_owned(),
         };
-        match self.directory.is_empty() || path.is_empty() || path.starts_with('/') {
+        match path.is_empty() {
             true => url.to_owned(),
-            false => format!("{scheme}{}/{path}", self.directory),
+            false => format!("{scheme}{}", self.resolve_path(path.as_ref()).display()),
         }
+    }
+
+    /// Returns `path` as it is from the working directory. `~` is the home directory, as in a shell.
+    fn resolve_path(self, path: &Path) -> PathBuf {
+        let below_home = path.strip_prefix("~").ok().and_then(|rest| Some(env::home_dir()?.join(rest)));
+        below_home.unwrap_or_else(|| Path::new(self.directory).join(path))
     }
 }
 

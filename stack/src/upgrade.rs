@@ -156,7 +156,7 @@ impl Upgrade {
         #[cfg(unix)]
         if crate::url::directory(url).is_some() {
             let builder = crate::url::directory_builder(leasehold_core::store_url::StoreUrl(url))?;
-            let directory = builder.create(false).for_upgrade().await?;
+            let directory = builder.for_upgrade().await?;
             let old_directory = directory.needs_upgrade();
             if !dry_run {
                 directory.begin_upgrade().await?;

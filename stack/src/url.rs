@@ -375,6 +375,13 @@ const FILE_PARAMETERS: [&str; 2] = ["durable", "single_host"];
 fn file_path<'a>(url: StoreUrl<'a>, kind: &str, example: &str) -> Result<&'a str> {
     match url.file_path() {
         "" => Err(Error::invalid_input(format!("the URL needs the path of a {kind}: {example:?}"))),
+        // Other programs take this for a relative path, or for a host.
+        path if url.scheme().is_some() && path.strip_prefix("//") == Some(url.address()) => {
+            let (scheme, path) = (url.scheme().unwrap_or_default(), url.address());
+            Err(Error::invalid_input(format!(
+                "the path after \"//\" can be relative or absolute; use \"{scheme}:{path}\" or \"{scheme}:/{path}\""
+            )))
+        }
         path => Ok(path),
     }
 }

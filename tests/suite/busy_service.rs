@@ -35,7 +35,10 @@ async fn lock_works_beside_a_load_that_saturates_all_limits() {
     let s3 = leasehold_s3_server::S3Server::new(memory()).anonymous().bucket("bucket");
     let s3 = s3.bind("127.0.0.1:0").await.unwrap();
     let bucket = S3::bucket("bucket").region("us-east-1").endpoint(s3.url()).anonymous();
-    for stored in [Store::new(Fs::open(directory.path()).await.unwrap()), Store::new(bucket.await.unwrap())] {
+    for stored in [
+        Store::new(Fs::open(directory.path()).create(true).await.unwrap()),
+        Store::new(bucket.await.unwrap()),
+    ] {
         let (limit, calls) = (|| Limit::new().max_concurrent(2).per_second(100, 10), Metrics::new());
         let served = stored.layer(calls.clone()).layer(limit().max_wait(Duration::MAX));
         let server = StoreServer::new(served).anonymous().bind("127.0.0.1:0").await.unwrap();

@@ -222,7 +222,7 @@ async fn coordination_in_memory_works_through_every_layer() {
 async fn coordination_in_directory_works_through_every_layer() {
     let directory = tempfile::tempdir().unwrap();
     use_all_through_every_layer(async || {
-        Store::new(Fs::open(directory.path()).durable(false).await.unwrap())
+        Store::new(Fs::open(directory.path()).create(true).durable(false).await.unwrap())
     })
     .await;
 }
@@ -233,7 +233,7 @@ async fn coordination_in_database_works_through_every_layer() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("store.db");
     use_all_through_every_layer(async || {
-        Store::new(leasehold::sqlite::Sqlite::open(&path).durable(false).await.unwrap())
+        Store::new(leasehold::sqlite::Sqlite::open(&path).create(true).durable(false).await.unwrap())
     })
     .await;
 }

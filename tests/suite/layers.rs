@@ -29,15 +29,19 @@ fn directory() -> Subject {
         let directory = tempfile::tempdir().expect("a temporary directory is created");
         let path = directory.path().to_owned();
         let limited = path.clone();
-        Ok(Fixture::new(move || {
-            let path = path.clone();
-            async move { Ok(Store::new(Fs::open(path).durable(false).await?)) }
-        })
-        .limited(move |bytes| {
-            let path = limited.clone();
-            async move { Ok(Store::new(Fs::open(path).durable(false).max_value_bytes(bytes).await?)) }
-        })
-        .guarded_by(directory))
+        Ok(
+            Fixture::new(move || {
+                let path = path.clone();
+                async move { Ok(Store::new(Fs::open(path).create(true).durable(false).await?)) }
+            })
+            .limited(move |bytes| {
+                let path = limited.clone();
+                async move {
+                    Ok(Store::new(Fs::open(path).create(true).durable(false).max_value_bytes(bytes).await?))
+                }
+            })
+            .guarded_by(directory),
+        )
     })
 }
 

@@ -73,7 +73,7 @@ pub(crate) fn run_child() {
 async fn open(url: &str) -> Store {
     match url.strip_prefix("sqlite:") {
         // The tests of the workspace run without the feature for this URL.
-        Some(path) => Store::new(Sqlite::open(path).durable(false).await.unwrap()),
+        Some(path) => Store::new(Sqlite::open(path).create(true).durable(false).await.unwrap()),
         None => leasehold::create(url).await.unwrap(),
     }
 }

@@ -31,6 +31,7 @@ impl StorageAdapter for Etcd {
             .with(Capability::Watch)
             .with(Capability::AllKeys)
             .with_adding_by_swap()
+            .with_database_ids(self.0.cluster_id, None)
     }
 
     /// Reads the whole value, because etcd has no request for its size.

@@ -13,17 +13,27 @@ use crate::{
 const FORMAT: &str = "Leasehold store, format 1";
 
 /// Checks that the prefix is a store. Makes an empty one a store if `create` is set.
-pub(crate) async fn open(client: &Client, keyspace: &Keyspace, create: bool) -> Result<()> {
-    match find(client, keyspace, create).await {
+///
+/// Returns the id of the cluster, or `None` if the user may not read the marker.
+pub(crate) async fn open(client: &Client, keyspace: &Keyspace, create: bool) -> Result<Option<u64>> {
+    let mut cluster_id = None;
+    match find(client, keyspace, create, &mut cluster_id).await {
         // The user may have access to only some keys, or only to read. Calls report what it lacks.
-        Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::StorageFull) => Ok(()),
-        result => result,
+        Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::StorageFull) => {}
+        result => result?,
     }
+    Ok(cluster_id)
 }
 
-async fn find(client: &Client, keyspace: &Keyspace, create: bool) -> Result<()> {
-    let first = async |request| {
+async fn find(
+    client: &Client,
+    keyspace: &Keyspace,
+    create: bool,
+    cluster_id: &mut Option<u64>,
+) -> Result<()> {
+    let mut first = async |request| {
         let response = client.call_idempotent::<RangeRequest>(request).await.map_err(Failure::into_error)?;
+        *cluster_id = response.header.map(|header| header.cluster_id);
         Ok::<_, Error>(response.kvs.into_iter().next())
     };
     let name = keyspace.own_name("store");

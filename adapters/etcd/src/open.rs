@@ -66,7 +66,7 @@ impl Etcd {
                 ..MemberSettings::default()
             },
             prefix: String::new(),
-            create: true,
+            create: false,
             user: None,
             timeout: Duration::from_secs(3),
             retry_time: Duration::from_secs(15),
@@ -87,7 +87,7 @@ impl EtcdBuilder {
         self
     }
 
-    /// Sets whether a prefix without keys becomes a store. The default is `true`.
+    /// Sets whether a prefix without keys becomes a store. The default is `false`.
     ///
     /// With `false`, `.await` returns [`StoreNotFound`](leasehold_core::ErrorKind::StoreNotFound)
     /// instead. A prefix that has keys is always a store.
@@ -201,9 +201,9 @@ impl EtcdBuilder {
             None => {}
         }
         let keyspace = Keyspace::new(&self.prefix);
-        marker::open(&client, &keyspace, self.create).await?;
+        let cluster_id = marker::open(&client, &keyspace, self.create).await?;
         let slot = Slot::new(&keyspace, &client.environment);
-        Ok(Etcd(Arc::new(Inner { url, client, keyspace, slot, limits: self.limits }), None))
+        Ok(Etcd(Arc::new(Inner { url, client, keyspace, slot, cluster_id, limits: self.limits }), None))
     }
 }
 

@@ -23,6 +23,7 @@ pub(crate) struct Inner {
     pub(crate) client: Client,
     pub(crate) keyspace: Keyspace,
     pub(crate) slot: Slot,
+    pub(crate) cluster_id: Option<u64>,
     pub(crate) limits: Limits,
 }
 

@@ -18,8 +18,13 @@ use rustix::{
 
 use crate::{error::from_errno, xattr};
 
-/// The name of the extended attribute.
-const NAME: &str = "user.leasehold";
+/// The names of the extended attribute that are read. The first one is written.
+///
+/// rsync adds `user.` to each name when it copies from macOS to Linux, and removes it on the way
+/// back. Releases up to 0.2.0 have written the second name on macOS.
+const NAMES: &[&str] =
+    if cfg!(target_vendor = "apple") { &["leasehold", "user.leasehold"] } else { &["user.leasehold"] };
+const NAME: &str = NAMES[0];
 
 /// The first line of the extended attribute.
 ///
@@ -41,7 +46,7 @@ pub(crate) fn are_marked(stat: &Stat) -> bool {
 
 /// Returns `false` if an open file has no attributes. It is cheaper than [`read`].
 pub(crate) fn may_exist(file: BorrowedFd<'_>, stat: &Stat) -> bool {
-    are_marked(stat) || !matches!(xattr::get(file, NAME, 1), Err(xattr::MISSING | Errno::NOTSUP))
+    are_marked(stat) || !matches!(get_first(file, NAMES, 1), Err(xattr::MISSING | Errno::NOTSUP))
 }
 
 /// Returns whether the filesystem can store attributes of the maximum size. Writes nothing.
@@ -76,12 +81,18 @@ pub(crate) fn read(file: BorrowedFd<'_>, stat: &Stat) -> Result<Attributes> {
     if !may_exist(file, stat) {
         return Ok(Attributes::new());
     }
-    match xattr::get(file, NAME, MAX_ENCODED_BYTES) {
+    match get_first(file, NAMES, MAX_ENCODED_BYTES) {
         Ok(bytes) => decode(&bytes),
         Err(xattr::MISSING | Errno::NOTSUP) => Ok(Attributes::new()),
         Err(Errno::RANGE) => Err(corrupt("is longer than a store ever writes it")),
         Err(errno) => Err(from_errno(errno)),
     }
+}
+
+/// Reads the first of the extended attributes `names` that exists.
+fn get_first(file: BorrowedFd<'_>, names: &[&str], max_bytes: usize) -> Result<Vec<u8>, Errno> {
+    let mut results = names.iter().map(|name| xattr::get(file, name, max_bytes));
+    results.find(|result| *result != Err(xattr::MISSING)).unwrap_or(Err(xattr::MISSING))
 }
 
 pub(crate) fn encode(attributes: &Attributes) -> String {
@@ -133,6 +144,17 @@ fn corrupt(reason: &str) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn former_name_is_read_if_the_current_one_is_missing() {
+        let (file, names) = (tempfile::tempfile().unwrap(), ["user.current", "user.former"]);
+        let file = std::os::fd::AsFd::as_fd(&file);
+        assert_eq!(get_first(file, &names, 64), Err(xattr::MISSING));
+        for name in names.into_iter().rev() {
+            xattr::set(file, name, name.as_bytes()).unwrap();
+            assert_eq!(get_first(file, &names, 64).unwrap(), name.as_bytes());
+        }
+    }
     use proptest::prelude::*;
 
     fn attributes(pairs: &[(&str, &str)]) -> Attributes {

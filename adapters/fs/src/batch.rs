@@ -22,8 +22,9 @@ use leasehold_core::{
 
 use crate::{
     bulk_write::{self, BulkChange, BulkEntry},
-    descriptors::Share,
+    descriptors::{self, Share},
     error::{WriteError, duplicate},
+    io_limits::borrow_spare,
     store::Fs,
 };
 
@@ -99,11 +100,9 @@ fn try_into_bulk((position, operation): (usize, Operation)) -> Either<BulkEntry,
     }
 }
 
-/// Splits a round into chunks that respect [`MAX_CHUNK_ENTRIES`] and [`MAX_CHUNK_BYTES`].
-fn split_into_chunks(round: Vec<BulkEntry>) -> impl Iterator<Item = Arc<Vec<BulkEntry>>> {
-    let mut chunks: Vec<Vec<BulkEntry>> = Vec::new();
-    // Each entry has an open file.
-    let (max_entries, mut bytes) = ((Share::descriptors() / 4).clamp(1, MAX_CHUNK_ENTRIES), 0);
+/// Splits a round into chunks that respect `max_entries` and [`MAX_CHUNK_BYTES`].
+fn split_into_chunks(round: Vec<BulkEntry>, max_entries: usize) -> impl Iterator<Item = Arc<Vec<BulkEntry>>> {
+    let (mut chunks, mut bytes) = (Vec::<Vec<BulkEntry>>::new(), 0);
     for entry in round {
         bytes += entry.size();
         match chunks.last_mut() {
@@ -148,7 +147,13 @@ impl Fs {
         for mut round in rounds {
             let behind_blocked = round.extract_if(.., |entry| blocked_keys.contains(&entry.key));
             blocked.extend(behind_blocked.map(BulkEntry::into_operation));
-            for chunk in split_into_chunks(round) {
+            // Each entry has an open file.
+            let own = (Share::descriptors() / 4).clamp(1, MAX_CHUNK_ENTRIES);
+            let loan = (own < round.len().min(descriptors::spare()).min(MAX_CHUNK_ENTRIES))
+                .then(borrow_spare)
+                .flatten();
+            let max_entries = if loan.is_some() { descriptors::spare().min(MAX_CHUNK_ENTRIES) } else { own };
+            for chunk in split_into_chunks(round, max_entries) {
                 for (entry, result) in chunk.iter().zip(self.perform_chunk(chunk.clone()).await) {
                     let result = match result {
                         Ok(outcome) => Ok(outcome),

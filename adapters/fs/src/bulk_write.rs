@@ -263,7 +263,7 @@ mod tests {
     #[tokio::test]
     async fn values_are_written_to_new_files_after_failed_sync() {
         let directory = tempfile::tempdir().unwrap();
-        let store = Fs::open(directory.path()).await.unwrap();
+        let store = Fs::open(directory.path()).create(true).await.unwrap();
         let entry = |position| BulkEntry {
             position,
             key: Key::new(format!("key-{position}")).unwrap(),

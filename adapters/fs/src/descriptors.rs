@@ -1,6 +1,7 @@
 //! Divides the descriptors of the process among its open stores.
 //!
-//! Each store has a share of its own, so that a filesystem that hangs stops no other store.
+//! Each store has a share of its own, so that a filesystem that hangs stops no other store. Busy
+//! stores also borrow from a spare part, so that idle ones do not slow them.
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
@@ -27,6 +28,11 @@ impl Share {
     pub(crate) fn descriptors() -> usize {
         LIMIT.load(Relaxed) / OPEN_STORES.load(Relaxed).max(1)
     }
+}
+
+/// Returns the number of descriptors that the stores can borrow together.
+pub(crate) fn spare() -> usize {
+    LIMIT.load(Relaxed) / 8
 }
 
 impl Drop for Share {

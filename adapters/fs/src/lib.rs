@@ -11,7 +11,7 @@
 //! # #[tokio::main] async fn main() -> leasehold_core::Result<()> {
 //! # let directory = tempfile::tempdir().unwrap();
 //! # let path = directory.path();
-//! let store = Store::new(Fs::open(path).await?);
+//! let store = Store::new(Fs::open(path).create(true).await?);
 //! let version = store.put("photos/cat.jpg", "meow").if_absent().await?;
 //! store.put("photos/cat.jpg", "purr").if_match(version).await?;
 //! assert_eq!(std::fs::read(path.join("photos%/cat.jpg")).unwrap(), b"purr");

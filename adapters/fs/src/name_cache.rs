@@ -126,7 +126,7 @@ mod tests {
     #[tokio::test]
     async fn names_are_read_again_only_after_a_change() {
         let directory = tempfile::tempdir().unwrap();
-        let store = Fs::open(directory.path()).await.unwrap();
+        let store = Fs::open(directory.path()).create(true).await.unwrap();
         let create = |number: usize| std::fs::write(directory.path().join(format!("f{number}")), "").unwrap();
         (0..MIN_NAMES).for_each(create);
         let (cache, root) = (NameCache::default(), &store.0.root);

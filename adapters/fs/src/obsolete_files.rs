@@ -64,7 +64,7 @@ mod tests {
     #[tokio::test]
     async fn no_write_leaves_its_obsolete_file_to_a_later_one() {
         let directory = tempfile::tempdir().unwrap();
-        let fs = Fs::open(directory.path()).await.unwrap();
+        let fs = Fs::open(directory.path()).create(true).await.unwrap();
         let store = Store::new(fs.clone());
         store.put("a", "1").await.unwrap();
         store.put("a", "2").await.unwrap();

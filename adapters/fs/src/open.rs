@@ -32,7 +32,7 @@ use crate::{
 /// # #[tokio::main] async fn main() -> leasehold_core::Result<()> {
 /// # let directory = tempfile::tempdir().unwrap();
 /// # let path = directory.path();
-/// let store = Fs::open(path).durable(false).lock_timeout(Duration::from_secs(5)).await?;
+/// let store = Fs::open(path).create(true).lock_timeout(Duration::from_secs(5)).await?;
 /// # drop(store);
 /// # Ok(()) }
 /// ```
@@ -52,14 +52,15 @@ pub struct FsBuilder {
 impl Fs {
     /// Opens the directory at `path` as a store. `.await` on the returned builder opens it.
     ///
-    /// Many handles and many processes can have the same directory open at the same time. If the
-    /// directory does not exist, it is created, but its parent must exist. Opening an existing
-    /// store writes nothing, but it can correct the permissions of internal files.
+    /// Many handles and many processes can have the same directory open at the same time. Only
+    /// [`create`](FsBuilder::create) makes a store. Opening an existing one writes nothing, but it
+    /// can correct the permissions of internal files.
     ///
     /// # Permissions
     /// A new directory is accessible only to its owner. If the group of its parent shares files
-    /// there (setgid bit and write permission), the group gets access, too. An empty directory
-    /// becomes private, unless its group may write in it. Any other directory keeps its mode.
+    /// there (setgid bit and write permission), the group gets access, too. An empty directory that
+    /// all users may access becomes private, unless its group may write in it. Any other directory
+    /// keeps its mode.
     ///
     /// Every user that may write in the directory can use the store completely. A user that may
     /// only read can read values, but cannot lock anything. If you change the mode of the
@@ -68,6 +69,7 @@ impl Fs {
     /// # Errors
     /// `.await` returns:
     ///
+    /// - [`StoreNotFound`](leasehold_core::ErrorKind::StoreNotFound) if `path` is no store.
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if `path` is not a directory, if
     ///   its parent does not exist, if several machines can mount its filesystem (see
     ///   [`single_host`](FsBuilder::single_host)), if the store needs `leasehold upgrade`, if it was
@@ -81,7 +83,7 @@ impl Fs {
     pub fn open(path: impl Into<PathBuf>) -> FsBuilder {
         FsBuilder {
             path: path.into(),
-            create: true,
+            create: false,
             durable: true,
             single_host: false,
             for_upgrade: false,
@@ -104,10 +106,10 @@ impl FsBuilder {
     }
 
     /// Sets whether a missing directory is created, and an existing one becomes a store. The
-    /// default is `true`.
+    /// default is `false`.
     ///
-    /// With `false`, `.await` returns [`StoreNotFound`](leasehold_core::ErrorKind::StoreNotFound)
-    /// in both cases.
+    /// The parent must exist. Leave this out in a service, which would otherwise start with an empty
+    /// store if its disk is not mounted.
     pub fn create(mut self, create: bool) -> Self {
         self.create = create;
         self

@@ -158,14 +158,15 @@ pub(crate) fn mode_of_new_root(path: &Path) -> Mode {
     if is_shared { Mode::RWXU | Mode::RWXG } else { Mode::RWXU }
 }
 
-/// Removes the access of other users to an empty `directory`, unless its group may write in it.
+/// Makes an empty `directory` private if all users may access it, unless its group may write in it.
 ///
 /// Errors are ignored, because a filesystem without permissions needs none.
 pub(crate) fn make_private_if_empty(directory: BorrowedFd<'_>) {
     let Ok(current) = fs::fstat(directory).map(|stat| mode(&stat)) else { return };
     // A new disk has the directory `lost+found`.
     let is_no_content = |entry: fs::DirEntry| [c".", c"..", c"lost+found"].contains(&entry.file_name());
-    if !current.contains(Mode::WGRP)
+    if current.intersects(Mode::RWXO)
+        && !current.contains(Mode::WGRP)
         && fs::Dir::read_from(directory).is_ok_and(|mut names| names.all(|it| it.is_ok_and(is_no_content)))
     {
         let _ = fs::fchmod(directory, current & (Mode::RWXU | Mode::SGID));

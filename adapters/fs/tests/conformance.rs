@@ -11,11 +11,11 @@ fn directory() -> Subject {
         let (path, limited_path) = (directory.path().to_owned(), directory.path().to_owned());
         let open = move || {
             let path = path.clone();
-            async move { Ok(Store::new(Fs::open(path).durable(false).await?)) }
+            async move { Ok(Store::new(Fs::open(path).create(true).durable(false).await?)) }
         };
         let open_limited = move |bytes| {
             let path = limited_path.clone();
-            async move { Ok(Store::new(Fs::open(path).durable(false).max_value_bytes(bytes).await?)) }
+            async move { Ok(Store::new(Fs::open(path).create(true).durable(false).max_value_bytes(bytes).await?)) }
         };
         Ok(Fixture::new(open).limited(open_limited).guarded_by(directory))
     })

@@ -13,7 +13,7 @@ async fn busy_stores_stay_within_the_limit_of_the_process() {
         setrlimit(Resource::Nofile, Rlimit { current: Some(limit), ..getrlimit(Resource::Nofile) }).unwrap();
         let directory = tempfile::tempdir().unwrap();
         let open = async |number: u32| {
-            Store::new(Fs::open(directory.path().join(number.to_string())).await.unwrap())
+            Store::new(Fs::open(directory.path().join(number.to_string())).create(true).await.unwrap())
         };
         let stores = join_all((0..count).map(open)).await;
         let work = async |store: &Store| {

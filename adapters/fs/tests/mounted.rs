@@ -10,7 +10,7 @@ use leasehold_fs::Fs;
 use leasehold_testkit::{Mounted, text};
 
 async fn open(path: &Path) -> Store {
-    Store::new(Fs::open(path).durable(false).await.unwrap())
+    Store::new(Fs::open(path).create(true).durable(false).await.unwrap())
 }
 
 #[cfg(target_os = "linux")]
@@ -22,7 +22,7 @@ async fn acknowledged_write_survives_a_power_failure() {
     let path = disk.path().join("store");
     // Any later sync would also commit the write, so each one gets its own failure.
     let after_failure = async |write: &dyn Fn(&Store) -> BoxFuture<'_, ()>| {
-        let store = Store::new(Fs::open(&path).await.unwrap());
+        let store = Store::new(Fs::open(&path).create(true).await.unwrap());
         write(&store).await;
         disk.cut_power();
         drop(store);
@@ -106,11 +106,11 @@ async fn delete_on_full_filesystem_succeeds() {
 #[tokio::test(flavor = "multi_thread")]
 async fn network_filesystem_is_refused_unless_one_host_uses_it() {
     let Some(mounted) = leasehold_testkit::fuse::mount() else { return };
-    let error = Fs::open(mounted.path()).await.unwrap_err();
+    let error = Fs::open(mounted.path()).create(true).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidInput, "{error}");
     assert!(error.to_string().contains("(FUSE)") && error.to_string().contains("single_host"), "{error}");
     // The filesystem of this test has no files, so the next step fails.
-    let error = Fs::open(mounted.path()).single_host(true).await.unwrap_err();
+    let error = Fs::open(mounted.path()).create(true).single_host(true).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
 }
 
@@ -126,7 +126,7 @@ fn use_free_space(file: &mut File) {
 #[tokio::test]
 async fn records_are_written_on_full_filesystem() {
     for mounted in [Mounted::new("tmpfs", "size=1m"), Mounted::ext4(4096)].into_iter().flatten() {
-        let store = Store::new(Fs::open(mounted.path()).await.unwrap());
+        let store = Store::new(Fs::open(mounted.path()).create(true).await.unwrap());
         let mut version = store.put("_locks/held", "0").await.unwrap();
         let mut acknowledged = 0;
         let mut other_program = File::create(mounted.path().join("filler")).unwrap();
@@ -143,7 +143,7 @@ async fn records_are_written_on_full_filesystem() {
             version = renewal.await.unwrap_or_else(|error| panic!("round {round}: {error}"));
         }
         // Another process acquires a lock now.
-        let other_store = Store::new(Fs::open(mounted.path()).await.unwrap());
+        let other_store = Store::new(Fs::open(mounted.path()).create(true).await.unwrap());
         other_store.put("_locks/.sessions/new", "1").if_absent().await.unwrap();
         assert_eq!(text(&store, "_locks/held").await.as_deref(), Some("40"));
         for number in 0..acknowledged {

@@ -87,7 +87,7 @@ async fn child_entry() {
 }
 
 async fn open(path: &Path) -> Store {
-    Store::new(Fs::open(path).durable(false).await.unwrap())
+    Store::new(Fs::open(path).create(true).durable(false).await.unwrap())
 }
 
 /// Replaces, changes and deletes values that other users wrote.
@@ -206,7 +206,7 @@ async fn directory_of_another_user_in_sticky_directory_is_refused() {
         open(&path).await;
         let prepared = path.ancestors().find(|path| path.parent() == Some(&shared)).unwrap();
         chown(prepared, Some(BOB), None).unwrap();
-        let error = Fs::open(&path).await.unwrap_err();
+        let error = Fs::open(&path).create(true).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::PermissionDenied, "{error}");
         assert!(error.to_string().contains("belongs to another user (id 21002)"), "{error}");
     }

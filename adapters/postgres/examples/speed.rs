@@ -36,7 +36,7 @@ async fn main() {
     for clients in [1, 16] {
         let open = async |prepare: bool| {
             let url = format!("{url}{separator}table=speed&max_connections={clients}&prepare={prepare}");
-            Store::new(Postgres::open(url).await.unwrap())
+            Store::new(Postgres::open(url).create(true).await.unwrap())
         };
         let stores = [open(false).await, open(true).await];
         let plain = join_all((0..clients).map(|_| connect(&url))).await;
@@ -129,7 +129,7 @@ async fn rate(clients: usize, call: impl AsyncFn(usize, String)) -> f64 {
 
 async fn hand_over(url: &str) -> f64 {
     let nodes = (0..=WAITING).map(async |number| {
-        let store = Store::new(Postgres::open(url).await.unwrap());
+        let store = Store::new(Postgres::open(url).create(true).await.unwrap());
         Locks::connect(store, Node::new(format!("node-{number}")).unwrap()).into_future().await.unwrap()
     });
     let nodes = join_all(nodes).await;

@@ -30,6 +30,8 @@ const INSPECT: &str = "SELECT pg_is_in_recovery() AS is_standby,
        AS waits_for_standbys,
      EXISTS (SELECT FROM pg_stat_replication JOIN pg_stat_activity AS activity USING (pid)
        WHERE activity.datid IS NULL) AS has_standbys,
+     (SELECT oid::bigint << 32 FROM pg_database WHERE datname = current_database()) | class.oid::bigint AS id,
+     coalesce(has_function_privilege(to_regproc('pg_control_system'), 'EXECUTE'), false) AS shows_cluster,
      class.oid IS NOT NULL AS has_table, obj_description(class.oid, 'pg_class') AS comment,
      (SELECT string_agg(attname || ' ' || typname, ', ' ORDER BY attnum) FROM pg_attribute
        JOIN pg_type ON pg_type.oid = atttypid WHERE attrelid = class.oid AND attnum > 0) AS columns,
@@ -50,6 +52,10 @@ pub(crate) struct Database {
     pub(crate) waits_for_standbys: bool,
     pub(crate) has_standbys: bool,
     pub(crate) has_table: bool,
+    /// The `system_identifier`, if the user may read it.
+    pub(crate) cluster_id: Option<u64>,
+    /// The object ids of the database and of the table.
+    pub(crate) table_id: Option<u64>,
     comment: Option<String>,
     columns: Option<String>,
     has_index: bool,
@@ -65,6 +71,12 @@ impl Database {
         let connection = pool.get(Access::Read).await?;
         let rows = connection.query_typed(&table.fill(INSPECT), &[]).await;
         let rows = rows.map_err(|error| connection.explain(error))?;
+        let mut cluster_id = None;
+        // The server checks the permission for a function even in a branch that is not taken.
+        if rows.first().is_some_and(|row| row.get("shows_cluster")) {
+            let ids = connection.query_typed("SELECT system_identifier FROM pg_control_system()", &[]).await;
+            cluster_id = ids.map_err(|error| connection.explain(error))?.first().and_then(|row| row.get(0));
+        }
         connection.release();
         let row = rows.first().filter(|row| !row.get::<_, bool>("is_standby")).ok_or_else(standby)?;
         let database = Self {
@@ -75,6 +87,8 @@ impl Database {
             waits_for_standbys: row.get("waits_for_standbys"),
             has_standbys: row.get("has_standbys"),
             has_table: row.get("has_table"),
+            cluster_id: cluster_id.map(i64::cast_unsigned),
+            table_id: row.get::<_, Option<i64>>("id").map(i64::cast_unsigned),
             comment: row.get("comment"),
             columns: row.get("columns"),
             has_index: row.get("has_index"),
@@ -128,7 +142,7 @@ impl Database {
         let mut retry = BACKOFF.timer(CREATE_TIME, environment);
         while !self.is_complete || notify && !self.notifies {
             match create(pool, &schema(table, !self.is_complete, notify)).await {
-                Ok(()) => return Ok(Self { notifies: self.notifies || notify, ..self }),
+                Ok(()) => return Self::inspect(pool, table).await,
                 Err(error) if !is_lock_timeout(&error) => return Err(error),
                 Err(_) if retry.wait().await => self = Self::inspect(pool, table).await?,
                 Err(_) if self.is_complete => break,

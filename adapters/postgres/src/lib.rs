@@ -124,7 +124,8 @@
 //! # Backups
 //!
 //! The output of `pg_dump` restores to a store, also with `--no-comments` or `--table`. The first
-//! program that opens it creates what is missing.
+//! program that opens it creates what is missing. The new table has other object ids, so it counts
+//! as a clone. `pg_upgrade` makes a clone too, but a physical failover does not.
 //!
 //! # Cost
 //!

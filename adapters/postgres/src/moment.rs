@@ -24,8 +24,12 @@ use crate::{
 };
 
 /// The server ends the transaction if this machine disappears, because it keeps old rows alive.
+///
+/// As in `pg_dump`, `transaction_timeout` does not apply. Only PostgreSQL 17 and later have it.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;
-     SET LOCAL idle_in_transaction_session_timeout = '10min'";
+     SET LOCAL idle_in_transaction_session_timeout = '10min';
+     SELECT set_config('transaction_timeout', '0', true)
+       WHERE current_setting('transaction_timeout', true) IS NOT NULL";
 
 impl Postgres {
     /// Returns a store that can also be read [at one moment](Store::at_one_moment).

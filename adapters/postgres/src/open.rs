@@ -37,9 +37,9 @@ pub struct PostgresBuilder {
 impl Postgres {
     /// Opens the table at `url` as a store. `.await` on the returned builder connects.
     ///
-    /// The [crate documentation](crate#the-url) lists the parameters of the URL. If the table does
-    /// not exist, it is created. The URL can contain a password. Errors, logs and the `Debug`
-    /// output never do.
+    /// The [crate documentation](crate#the-url) lists the parameters of the URL. Only
+    /// [`create`](PostgresBuilder::create) makes a store. The URL can contain a password. Errors,
+    /// logs and the `Debug` output never do.
     ///
     /// # Errors
     /// `.await` returns:
@@ -55,7 +55,7 @@ impl Postgres {
     pub fn open(url: impl Into<String>) -> PostgresBuilder {
         PostgresBuilder {
             url: url.into(),
-            create: true,
+            create: false,
             limits: Limits { max_value_bytes: 64 << 20, ..Limits::default() },
             variables: HashMap::new(),
             environment: Environment::default(),
@@ -64,7 +64,7 @@ impl Postgres {
 }
 
 impl PostgresBuilder {
-    /// Sets whether a missing table is created. The default is `true`.
+    /// Sets whether a missing table is created. The default is `false`.
     ///
     /// With `false`, `.await` returns [`StoreNotFound`](ErrorKind::StoreNotFound) instead.
     pub fn create(mut self, create: bool) -> Self {
@@ -97,8 +97,8 @@ impl PostgresBuilder {
 
     /// Returns the SQL that creates the tables.
     ///
-    /// `.await` runs it if the tables do not exist. If the user of the URL may not create tables,
-    /// another user can run this text, for example with `psql`. Running it again changes nothing.
+    /// [`create`](Self::create) runs it. If the user of the URL may not create tables, another user
+    /// can run this text, for example with `psql`. Running it again changes no value.
     ///
     /// # Errors
     /// Returns [`InvalidInput`](ErrorKind::InvalidInput) if the URL is not valid.
@@ -143,7 +143,8 @@ impl PostgresBuilder {
             .with(Capability::AtomicBatch)
             .with(Capability::Attributes)
             .with(Capability::ExactListSizes)
-            .with(Capability::AllKeys);
+            .with(Capability::AllKeys)
+            .with_database_ids(database.cluster_id, database.table_id);
         let waits = settings.durable || !database.commits_lazily;
         if waits && database.syncs {
             capabilities = capabilities.with(Capability::Durable);

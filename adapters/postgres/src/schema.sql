@@ -95,7 +95,10 @@ BEGIN
   INSERT INTO {values} AS old (version, key, value) VALUES ($1, $2, delta::text)
     ON CONFLICT (key) DO UPDATE SET version = $1,
       modified = greatest(clock_timestamp(), old.modified + interval '1 microsecond'),
-      value = (old.value::numeric + delta)::text
+      value = (old.value::numeric + delta)::text,
+      -- These describe the old content.
+      attributes = nullif(old.attributes - ARRAY['goog-reserved-file-mtime', 'mc-attrs', 'md5chksum',
+        'mm-source-mtime', 'mtime', 's3.checksum', 's3.md5', 's3.upload', 's3cmd-attrs'], '{}')
     WHERE CASE WHEN old.value ~ '^[+-]?[0-9]{1,19}$'
       THEN old.value::numeric + delta BETWEEN -9223372036854775808 AND 9223372036854775807 END
     RETURNING value::bigint INTO total;

@@ -10,7 +10,7 @@
 //! # #[tokio::main] async fn main() -> leasehold_core::Result<()> {
 //! # let directory = tempfile::tempdir().unwrap();
 //! # let path = directory.path().join("app.db");
-//! let store = Store::new(Sqlite::open(path).await?);
+//! let store = Store::new(Sqlite::open(path).create(true).await?);
 //! let version = store.put("photos/cat", "meow").if_absent().await?;
 //! store.put("photos/cat", "purr").if_match(version).await?;
 //! # Ok(()) }

@@ -30,7 +30,7 @@ const BUSY_DELAY: Duration = Duration::from_millis(10);
 /// # #[tokio::main] async fn main() -> leasehold_core::Result<()> {
 /// # let directory = tempfile::tempdir().unwrap();
 /// # let path = directory.path().join("app.db");
-/// let store = Sqlite::open(path).durable(false).lock_timeout(Duration::from_secs(5)).await?;
+/// let store = Sqlite::open(path).create(true).lock_timeout(Duration::from_secs(5)).await?;
 /// # drop(store);
 /// # Ok(()) }
 /// ```
@@ -48,9 +48,9 @@ pub struct SqliteBuilder {
 impl Sqlite {
     /// Opens the database at `path` as a store. `.await` on the returned builder opens it.
     ///
-    /// Many handles and many processes can have the same database open at the same time. If the
-    /// file does not exist, it is created, but its directory must exist. SQLite stores the last
-    /// writes in two more files, whose names end with `-wal` and `-shm`.
+    /// Many handles and many processes can have the same database open at the same time. Only
+    /// [`create`](SqliteBuilder::create) makes a store. SQLite stores the last writes in two more
+    /// files, whose names end with `-wal` and `-shm`.
     ///
     /// # Permissions
     /// A new file is accessible only to its owner. If the group shares the directory (setgid bit
@@ -61,6 +61,7 @@ impl Sqlite {
     /// # Errors
     /// `.await` returns:
     ///
+    /// - [`StoreNotFound`](leasehold_core::ErrorKind::StoreNotFound) if the file is missing or empty.
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the file is not an SQLite
     ///   database or belongs to another application, which is never changed. Also if it has several
     ///   hard links or is mounted without its directory, if its directory does not exist, if
@@ -72,7 +73,7 @@ impl Sqlite {
     pub fn open(path: impl Into<PathBuf>) -> SqliteBuilder {
         SqliteBuilder {
             path: path.into(),
-            create: true,
+            create: false,
             single_host: false,
             settings: ConnectionSettings { durable: true, lock_timeout: Duration::from_secs(30) },
             limits: Limits { max_value_bytes: 64 << 20, ..Limits::default() },
@@ -93,10 +94,10 @@ impl SqliteBuilder {
     }
 
     /// Sets whether a missing file is created, and an empty database becomes a store. The default
-    /// is `true`.
+    /// is `false`.
     ///
-    /// With `false`, `.await` returns [`StoreNotFound`](leasehold_core::ErrorKind::StoreNotFound)
-    /// in both cases.
+    /// The directory must exist. Leave this out in a service, which would otherwise start with an
+    /// empty store if its disk is not mounted.
     pub fn create(mut self, create: bool) -> Self {
         self.create = create;
         self

@@ -11,7 +11,7 @@ use leasehold_testkit::{Mounted, text};
 use tokio::task::JoinSet;
 
 async fn open(directory: &Path) -> Store {
-    Store::new(Sqlite::open(directory.join("store.db")).await.unwrap())
+    Store::new(Sqlite::open(directory.join("store.db")).create(true).await.unwrap())
 }
 
 #[tokio::test]
@@ -89,7 +89,7 @@ async fn file_that_cannot_be_created_is_reported() {
     let Some(mounted) = Mounted::new("tmpfs", "size=64k") else { return };
     let mut filler = File::create(mounted.path().join("filler")).unwrap();
     while filler.write_all(&[7; 4096]).is_ok() {}
-    let error = Sqlite::open(mounted.path().join("store.db")).await.unwrap_err();
+    let error = Sqlite::open(mounted.path().join("store.db")).create(true).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::StorageFull, "{error}");
 }
 
@@ -120,7 +120,7 @@ async fn open_file_that_is_mounted_alone_fails() {
     File::create(&alone).unwrap();
     let mut mount = Command::new("mount");
     assert!(mount.arg("--bind").arg(mounted.path().join("store.db")).arg(&alone).status().unwrap().success());
-    let error = Sqlite::open(&alone).single_host(true).await.unwrap_err();
+    let error = Sqlite::open(&alone).create(true).single_host(true).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidInput, "{error}");
     assert!(error.to_string().contains("mount the directory"), "{error}");
 }

@@ -14,7 +14,9 @@ use tempfile::TempDir;
 const FILE: &str = "store.db";
 
 async fn open(directory: &Path) -> Store {
-    Store::new(Sqlite::open(directory.join(FILE)).durable(false).await.expect("the database opens"))
+    Store::new(
+        Sqlite::open(directory.join(FILE)).create(true).durable(false).await.expect("the database opens"),
+    )
 }
 
 /// Checks that killed writers did not damage the database.
@@ -54,8 +56,10 @@ async fn stopped_writer_blocks_no_reader() {
     let (directory, lines) = (TempDir::new().expect("a temporary directory can be made"), Lines::default());
     let process = Process::start("increment", directory.path(), 0, &lines);
     lines.next();
-    let opened =
-        Sqlite::open(directory.path().join(FILE)).durable(false).lock_timeout(Duration::from_millis(1));
+    let opened = Sqlite::open(directory.path().join(FILE))
+        .create(true)
+        .durable(false)
+        .lock_timeout(Duration::from_millis(1));
     let store = Store::new(opened.await.expect("the database opens"));
     let (mut blocked, mut blocked_reads) = (0, 0);
     let mut random = fastrand::Rng::with_seed(leasehold_testkit::effort::seed());

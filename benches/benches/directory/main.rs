@@ -69,7 +69,7 @@ fn temp_dir(parent: &Path) -> TempDir {
 }
 
 fn open(runtime: &Runtime, path: &Path, durable: bool) -> Store {
-    Store::new(runtime.block_on(async { Fs::open(path).durable(durable).await }).unwrap())
+    Store::new(runtime.block_on(async { Fs::open(path).create(true).durable(durable).await }).unwrap())
 }
 
 fn opendal(path: &Path) -> opendal::Operator {

@@ -152,8 +152,9 @@ fn read(runtime: &Runtime) -> bool {
 
 fn directory(runtime: &Runtime) -> bool {
     let directories = [(); 2].map(|()| tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap());
-    let writer = runtime
-        .block_on(async { exclusive(&Store::new(Fs::open(directories[0].path()).await.unwrap())).await });
+    let writer = runtime.block_on(async {
+        exclusive(&Store::new(Fs::open(directories[0].path()).create(true).await.unwrap())).await
+    });
     let wal = okaywal::WriteAheadLog::recover(directories[1].path(), okaywal::LogVoid).unwrap();
     let commit = |_| {
         let mut entry = wal.begin_entry().unwrap();

@@ -104,7 +104,7 @@ fn next_operation(side: usize) -> (String, bool) {
 /// Returns the stack, with all values in the cold store.
 async fn leasehold(url: &str, directory: &Path) -> Store {
     let cold = S3::bucket("own").region("us-east-1").endpoint(url).access_key("id", "secret").await.unwrap();
-    let hot = Fs::open(directory.join("hot")).await.unwrap();
+    let hot = Fs::open(directory.join("hot")).create(true).await.unwrap();
     let tiered = Tiered::new(Store::new(hot), Store::new(cold)).min_idle(Duration::ZERO).min_bytes(1 << 10);
     let tiered = tiered.promote(DISK_BYTES / 2).open().await.unwrap();
     let store = tiered.store().clone().layer(Compress::new(Codec::Zstd));

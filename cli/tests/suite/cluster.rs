@@ -176,7 +176,7 @@ fn status_prints_nodes_leaders_and_locks() {
 #[tokio::test]
 async fn shards_shows_unavailable_data_until_its_loss_is_accepted() {
     let store = TestStore::new();
-    let cluster = Store::new(Fs::open(store.path()).durable(false).await.unwrap());
+    let cluster = Store::new(Fs::open(store.path()).create(true).durable(false).await.unwrap());
     let join = LeaseCoordinator::join(cluster.clone(), Node::new("one").unwrap(), 1);
     let shards = join.on_request_only().await.unwrap();
     let connect = async |_| Err(Error::new(ErrorKind::Unavailable, "no route"));
@@ -203,7 +203,7 @@ async fn shards_shows_unavailable_data_until_its_loss_is_accepted() {
 async fn shards_lists_owners_for_both_coordinators() {
     for has_leader in [false, true] {
         let store = TestStore::new();
-        let client = Store::new(Fs::open(store.path()).durable(false).await.unwrap());
+        let client = Store::new(Fs::open(store.path()).create(true).durable(false).await.unwrap());
         let node = Node::new("one").unwrap();
         let shards: Arc<dyn ShardCoordinator> = if has_leader {
             Arc::new(LeaderCoordinator::join(client, node, 3).await.unwrap())

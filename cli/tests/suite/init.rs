@@ -88,3 +88,15 @@ fn init_after_an_interrupted_creation_creates_the_store() {
         "1"
     );
 }
+
+#[test]
+fn path_after_two_slashes_is_refused_and_a_tilde_is_the_home() {
+    let workspace = Workspace::new(
+        r#"mkdir home app; echo 'store = "~/data"' > app/stack.toml
+        echo 'layer = [{ cache = { mode = "revalidate", capacity = "1MiB", disk = "~/cache" } }]' >> app/stack.toml"#,
+    );
+    workspace.run("$LH init fs:/$PWD/data").expect_error(2, "can be relative or absolute");
+    let script = "export HOME=$PWD/home LEASEHOLD_STORE=app/stack.toml; $LH init; $LH put a 1; $LH get a";
+    assert!(!workspace.run(script).expect(0).stderr.contains("warning"));
+    assert!(workspace.path("home/data").exists() && workspace.path("home/cache").exists());
+}

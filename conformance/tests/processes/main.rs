@@ -12,7 +12,7 @@ use leasehold_fs::Fs;
 use leasehold_testkit::processes;
 
 async fn open(path: &Path) -> Store {
-    Store::new(Fs::open(path).durable(false).await.expect("the directory opens"))
+    Store::new(Fs::open(path).create(true).durable(false).await.expect("the directory opens"))
 }
 
 /// Checks that killed writers left no temporary files.

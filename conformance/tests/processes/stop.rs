@@ -10,7 +10,7 @@ const STOPS: usize = 60;
 
 /// Increments a counter until the process is killed. Each increment is synced.
 pub(crate) async fn child(path: &Path) {
-    let store = Store::new(Fs::open(path).await.expect("the directory opens"));
+    let store = Store::new(Fs::open(path).create(true).await.expect("the directory opens"));
     loop {
         let count = store.increment("count", 1).await.expect("an increment works");
         send_line(&count.to_string());
@@ -26,7 +26,8 @@ async fn stopped_writer_blocks_no_record_and_few_keys() {
     lines.next();
     // No other process writes while the first one is stopped. So a lock that is not free at once
     // stays held.
-    let opened = Fs::open(directory.path()).durable(false).lock_timeout(Duration::from_millis(1)).await;
+    let opened =
+        Fs::open(directory.path()).create(true).durable(false).lock_timeout(Duration::from_millis(1)).await;
     let store = Store::new(opened.expect("the directory opens"));
     let mut lease = store.put("_locks/lease", "0").await.expect("a put works");
     let (mut blocked, mut random) = (0, fastrand::Rng::with_seed(leasehold_testkit::effort::seed()));

@@ -20,7 +20,7 @@ fn memory(_: PathBuf) -> OpenStore {
 fn directory(path: PathBuf) -> OpenStore {
     Box::new(move || {
         let path = path.clone();
-        Box::pin(async move { Ok(Store::new(Fs::open(path).durable(false).await?)) })
+        Box::pin(async move { Ok(Store::new(Fs::open(path).create(true).durable(false).await?)) })
     })
 }
 
@@ -33,7 +33,7 @@ fn cached(name: &str, cache: fn(u64) -> Cache, home: fn(PathBuf) -> OpenStore) -
         let open = move || {
             let (disk_path, open_home) = (disk_path.clone(), open_home.clone());
             async move {
-                let disk = Store::new(Fs::open(disk_path).durable(false).await?);
+                let disk = Store::new(Fs::open(disk_path).create(true).durable(false).await?);
                 // The memory has no space for values, and the disk for only a few.
                 let cache = cache(1).on_disk(disk, 16 << 20);
                 // The handles use each other's parts, although the store is not durable.

@@ -64,14 +64,17 @@ async fn concurrent_acquires_in_memory_exclude_each_other() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_acquires_in_a_directory_exclude_each_other() {
     let directory = tempfile::tempdir().unwrap();
-    let stores = [Fs::open(directory.path()).await.unwrap(), Fs::open(directory.path()).await.unwrap()];
+    let stores = [
+        Fs::open(directory.path()).create(true).await.unwrap(),
+        Fs::open(directory.path()).create(true).await.unwrap(),
+    ];
     compete(stores.map(Store::new).into(), 5).await;
 }
 
 #[tokio::test]
 async fn lease_in_deleted_directory_fails_without_panic() {
     let directory = tempfile::tempdir().unwrap();
-    let store = Store::new(Fs::open(directory.path()).durable(false).await.unwrap());
+    let store = Store::new(Fs::open(directory.path()).create(true).durable(false).await.unwrap());
     let leases = Leases::connect(store.clone(), Node::new("a").unwrap()).await.unwrap();
     let short = Ttl::new(Duration::from_secs(3)).unwrap();
     let lease = leases.acquire("nightly").ttl(short).try_now().await.unwrap().unwrap();

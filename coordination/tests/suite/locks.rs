@@ -163,7 +163,7 @@ async fn concurrent_lock_requests_exclude_each_other() {
     for fair in [false, true] {
         compete(vec![Store::new(Memory::new()); 4], 5, fair).await;
         let directory = tempfile::tempdir().unwrap();
-        let store = Store::new(Fs::open(directory.path()).await.unwrap());
+        let store = Store::new(Fs::open(directory.path()).create(true).await.unwrap());
         compete(vec![store.clone(); 4], 5, fair).await;
         let left: Vec<_> = store.list("_locks/.sessions").stream().collect().await;
         assert!(left.is_empty(), "closed sessions are deleted: {left:?}");
@@ -626,7 +626,7 @@ async fn release_that_fails_continues_in_the_background() {
 #[tokio::test]
 async fn session_of_a_dead_process_is_reported() {
     let directory = tempfile::tempdir().unwrap();
-    let store = Store::new(Fs::open(directory.path()).durable(false).await.unwrap());
+    let store = Store::new(Fs::open(directory.path()).create(true).durable(false).await.unwrap());
     let locks = Locks::connect(store, Node::new("a").unwrap()).await.unwrap();
     let lock = get(locks.exclusive("l")).await;
     let view = locks.observe("l").await.unwrap().unwrap();
@@ -641,7 +641,7 @@ async fn session_of_a_dead_process_is_reported() {
 #[tokio::test]
 async fn cancelled_wait_leaves_no_file_of_its_process() {
     let directory = tempfile::tempdir().unwrap();
-    let store = Store::new(Fs::open(directory.path()).durable(false).await.unwrap());
+    let store = Store::new(Fs::open(directory.path()).create(true).durable(false).await.unwrap());
     let (holder, waiter) = (connect(&store, "a").await, connect(&store, "b").await);
     let lease = take(&holder, "l").await;
     take(&waiter, "other").await.release().await.unwrap();

@@ -360,7 +360,7 @@ async fn shards_are_assigned_in_a_directory() {
         let directory = tempfile::tempdir().unwrap();
         let served = Arc::new(ServedShards::default());
         for name in ["a", "b"] {
-            let store = Store::new(Fs::open(directory.path()).await.unwrap());
+            let store = Store::new(Fs::open(directory.path()).create(true).await.unwrap());
             let node = join(kind, &store, name).await;
             serve(node, served.clone(), store.namespace("data").unwrap());
         }

@@ -49,7 +49,7 @@ async fn coordinate(store: &Store, locks: &Locks) {
 fn coordination_on_a_directory_outlives_the_first_runtime() {
     let first = async || {
         let directory = tempfile::tempdir().unwrap();
-        let store = Store::new(Fs::open(directory.path()).durable(false).await.unwrap());
+        let store = Store::new(Fs::open(directory.path()).create(true).durable(false).await.unwrap());
         let locks = Locks::connect(store.clone(), node("a")).await.unwrap();
         let leases = Leases::connect(store.clone(), node("a")).await.unwrap();
         drop((locks.exclusive("lock").await.unwrap(), leases.acquire("lease").await.unwrap()));
@@ -72,7 +72,7 @@ fn coordination_in_memory_needs_no_runtime() {
 #[tokio::test]
 async fn lease_on_a_directory_outside_of_tokio_names_the_cause() {
     let directory = tempfile::tempdir().unwrap();
-    let store = Store::new(Fs::open(directory.path()).durable(false).await.unwrap());
+    let store = Store::new(Fs::open(directory.path()).create(true).durable(false).await.unwrap());
     let error = outside_tokio(async || Leases::connect(store, node("a")).await.unwrap_err());
     assert!(error.kind() == ErrorKind::InvalidInput && error.message().contains("Tokio runtime"), "{error}");
 }

@@ -65,7 +65,7 @@ async fn waiter_in_memory_is_woken_by_release() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiter_in_a_directory_is_woken_by_release() {
     let directory = tempfile::tempdir().unwrap();
-    let open = || async { Store::new(Fs::open(directory.path()).durable(false).await.unwrap()) };
+    let open = || async { Store::new(Fs::open(directory.path()).create(true).durable(false).await.unwrap()) };
     woken_in_turn(open().await, open().await).await;
 }
 

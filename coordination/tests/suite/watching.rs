@@ -52,7 +52,7 @@ async fn within<T>(clock: &ManualClock, limit: Duration, future: impl Future<Out
 }
 
 async fn directory(path: &Path) -> Store {
-    Store::new(Fs::open(path).durable(false).await.unwrap())
+    Store::new(Fs::open(path).create(true).durable(false).await.unwrap())
 }
 
 #[tokio::test]

@@ -58,5 +58,5 @@ impl Workspace {
 /// Opens the temporary directory of a run. It is deleted with the run, so writes need not be
 /// durable.
 pub(crate) async fn open_directory(path: &Path) -> Result<Store> {
-    Ok(Store::new(Fs::open(path).durable(false).await?))
+    Ok(Store::new(Fs::open(path).create(true).durable(false).await?))
 }

@@ -159,7 +159,7 @@ async fn open_cache_directory(path: &str) -> Result<Option<Store>> {
         "disk is the path of a directory, for example \"/var/cache/app\"",
     )?;
     // After a power failure, damaged parts are read from the store again.
-    let directory = leasehold_fs::Fs::open(path).durable(false).await;
+    let directory = leasehold_fs::Fs::open(path).create(true).durable(false).await;
     let warn = |error: &Error| tracing::warn!(path, %error, "the disk of the cache failed; reads continue without it");
     Ok(directory.inspect_err(warn).ok().map(Store::new))
 }

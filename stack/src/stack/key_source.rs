@@ -27,10 +27,10 @@ pub(super) struct KeySource {
 }
 
 impl KeySource {
-    /// Lets a relative path of the file start at `directory`.
-    pub(super) fn resolve_path(&mut self, directory: &str) {
+    /// Lets a relative path of the file start at the directory of `place`.
+    pub(super) fn resolve_path(&mut self, place: super::Place<'_>) {
         if let Some(file) = &mut self.file {
-            *file = Path::new(directory).join(&*file);
+            *file = place.resolve_path(file);
         }
     }
 

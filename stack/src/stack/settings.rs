@@ -1,6 +1,6 @@
 //! The settings of each layer, as they are written in the file.
 
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 
 use bytesize::ByteSize;
 use serde::{Deserialize, Deserializer, de};
@@ -32,10 +32,10 @@ impl LayerSettings {
     pub(super) fn resolve_paths(&mut self, place: Place<'_>) {
         match self {
             Self::Encrypt(encrypt) => {
-                encrypt.keys.iter_mut().for_each(|key| key.resolve_path(place.directory));
+                encrypt.keys.iter_mut().for_each(|key| key.resolve_path(place));
             }
             Self::Cache(CacheSettings { disk: Some(disk), .. }) => {
-                *disk = Path::new(place.directory).join(&*disk).display().to_string();
+                *disk = place.resolve_path(disk.as_ref()).display().to_string();
             }
             _ => {}
         }

@@ -44,11 +44,11 @@ impl Sample {
 
     /// Opens a store in a directory of the sample.
     pub(super) async fn directory(&self, name: &str) -> Store {
-        Store::new(Fs::open(self.path(name)).create(false).await.unwrap())
+        Store::new(Fs::open(self.path(name)).await.unwrap())
     }
 
     /// Opens a store in an SQLite database of the sample.
     pub(super) async fn database(&self, name: &str) -> Store {
-        Store::new(Sqlite::open(self.path(&format!("{name}.db"))).create(false).await.unwrap())
+        Store::new(Sqlite::open(self.path(&format!("{name}.db"))).await.unwrap())
     }
 }

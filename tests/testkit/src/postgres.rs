@@ -279,7 +279,7 @@ impl Server {
 pub async fn open_when_ready(url: &str) -> Store {
     let deadline = SystemClock.monotonic() + START_TIMEOUT;
     loop {
-        match Postgres::open(url).await {
+        match Postgres::open(url).create(true).await {
             Ok(postgres) => return Store::new(postgres),
             Err(error) if error.kind() == ErrorKind::Unavailable && SystemClock.monotonic() < deadline => {
                 SystemClock.sleep(Duration::from_millis(20)).await;

@@ -20,7 +20,7 @@ async fn open_error(builder: EtcdBuilder) -> Error {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn user_with_a_role_can_use_its_prefix() {
     let Some(mut cluster) = Cluster::start(1).await else { return };
-    let builder = Etcd::connect(cluster.addresses()).prefix("app");
+    let builder = Etcd::connect(cluster.addresses()).create(true).prefix("app");
     connect(builder.clone()).await;
     let server = cluster.address(0);
     for (path, body) in [
@@ -100,7 +100,7 @@ async fn self_signed_ca_needs_its_host_and_validity() {
     let valid = install("127.0.0.1", 2999);
     let arguments = ["--cert-file", &certificate_file, "--key-file", &key_file];
     let Some(cluster) = Cluster::start_with(1, &arguments).await else { return };
-    let builder = Etcd::connect(cluster.addresses());
+    let builder = Etcd::connect(cluster.addresses()).create(true);
     Store::new(connect(builder.clone().ca(valid)).await).put("k", "1").await.unwrap();
     // The server reads its certificate for each connection.
     for (host, last_year, reason) in
@@ -134,7 +134,7 @@ async fn client_with_a_certificate_can_connect() {
         &client_paths[0],
     ];
     let Some(cluster) = Cluster::start_with(1, &arguments).await else { return };
-    let builder = Etcd::connect(cluster.addresses());
+    let builder = Etcd::connect(cluster.addresses()).create(true);
     let valid = builder.clone().ca(&server).client_certificate(&client, &client_key);
     let store = Store::new(connect(valid).await);
     store.put("k", "1").await.unwrap();
@@ -183,6 +183,7 @@ async fn replaced_certificate_files_are_read_again() {
     ];
     let Some(mut cluster) = Cluster::start_with(1, &arguments).await else { return };
     let builder = Etcd::connect(cluster.addresses())
+        .create(true)
         .ca_file(path("client.crt"))
         .client_certificate_files(path("client.crt"), path("client.key"));
     let store = Store::new(connect(builder.clone()).await);
@@ -195,7 +196,7 @@ async fn replaced_certificate_files_are_read_again() {
 
 #[tokio::test]
 async fn password_without_tls_is_sent_only_to_this_machine() {
-    let error = open_error(Etcd::connect(["192.0.2.1:2379"]).user("ada", "secret")).await;
+    let error = open_error(Etcd::connect(["192.0.2.1:2379"]).create(true).user("ada", "secret")).await;
     assert_eq!(error.kind(), ErrorKind::InvalidInput);
     assert!(error.message().contains("without encryption"), "{error}");
 }
@@ -203,7 +204,8 @@ async fn password_without_tls_is_sent_only_to_this_machine() {
 #[tokio::test]
 async fn server_that_is_not_there_is_reported_at_once() {
     let ports = [(); 2].map(|()| ReservedPort::new().unwrap());
-    let error = open_error(Etcd::connect(ports.iter().map(|port| port.address().to_string()))).await;
+    let error =
+        open_error(Etcd::connect(ports.iter().map(|port| port.address().to_string())).create(true)).await;
     assert_eq!(error.kind(), ErrorKind::Unavailable);
     assert!(error.message().contains("cannot connect"), "{error}");
 }

@@ -17,7 +17,7 @@ async fn etcd_passes_conformance_suite() {
         let addresses = cluster.addresses();
         async move {
             let prefix = format!("suite/{:x}", fastrand::u64(..));
-            let builder = Etcd::connect(addresses).prefix(prefix).max_value_bytes(7 << 20);
+            let builder = Etcd::connect(addresses).create(true).prefix(prefix).max_value_bytes(7 << 20);
             let limited = builder.clone();
             let open = move || {
                 let builder = builder.clone();

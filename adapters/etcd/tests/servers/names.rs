@@ -71,8 +71,26 @@ async fn stored_records_keep_their_format() {
     let puts =
         puts.map(|(key, value)| format!(r#"{{"request_put": {{"key": "{key}", "value": "{value}"}}}}"#));
     call_json(cluster.address(0), "kv/txn", &format!(r#"{{"success": [{}]}}"#, puts.join(",")));
-    let open = |prefix: &str| Etcd::connect(cluster.addresses()).prefix(prefix).create(false);
+    let open = |prefix: &str| Etcd::connect(cluster.addresses()).prefix(prefix);
     let store = Store::new(open("app").await.unwrap());
     assert_eq!(store.head("k").await.unwrap().unwrap().attributes, attributes());
     assert_eq!(open("newer").await.unwrap_err().kind(), ErrorKind::Corrupt);
+}
+
+/// A restored snapshot has the same keys and revisions, in a cluster with another id.
+#[tokio::test]
+async fn same_writes_in_another_cluster_are_a_clone() {
+    use leasehold_core::safety::Identity;
+    let Some((production, staging)) = Cluster::start(1).await.zip(Cluster::start(1).await) else { return };
+    let (production, staging) = (production.store().await, staging.store().await);
+    assert!(Identity::record(&production).await.unwrap().is_original());
+    let witness = staging.put("_leasehold/origin", "").await.unwrap();
+    let attributes = production.head("_leasehold/origin-version").await.unwrap().unwrap().attributes;
+    staging
+        .put("_leasehold/origin-version", witness.as_str().to_owned())
+        .attributes(attributes)
+        .await
+        .unwrap();
+    assert!(Identity::is_clone(&staging).await.unwrap());
+    assert!(!Identity::is_clone(&production).await.unwrap());
 }

@@ -13,7 +13,7 @@ async fn keys_of_preview_2_continue() {
     for line in std::fs::read_to_string(sample).unwrap().lines() {
         call_json(cluster.address(0), "kv/put", line);
     }
-    let store = Store::new(Etcd::connect(cluster.addresses()).prefix("app").await.unwrap());
+    let store = Store::new(Etcd::connect(cluster.addresses()).create(true).prefix("app").await.unwrap());
 
     let mut values = Vec::new();
     for entry in store.list("").await.unwrap() {
@@ -42,7 +42,7 @@ async fn attributes_of_preview_3_continue() {
     let sample = include_str!("../../../../tests/samples/52fdd59/etcd.jsonl");
     let puts: Vec<_> = sample.lines().map(|put| format!(r#"{{"request_put":{put}}}"#)).collect();
     call_json(cluster.address(0), "kv/txn", &format!(r#"{{"success":[{}]}}"#, puts.join(",")));
-    let store = Store::new(Etcd::connect(cluster.addresses()).prefix("app").await.unwrap());
+    let store = Store::new(Etcd::connect(cluster.addresses()).create(true).prefix("app").await.unwrap());
 
     let owned = store.head("owned").await.unwrap().unwrap();
     assert_eq!(owned.attributes.get("owner"), Some("ada"));

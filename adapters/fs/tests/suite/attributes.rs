@@ -19,14 +19,14 @@ use leasehold_fs::Fs;
 use leasehold_testkit::Mounted;
 use rustix::fs::{XattrFlags, getxattr, removexattr, setxattr};
 
-const NAME: &str = "user.leasehold";
+const NAME: &str = if cfg!(target_vendor = "apple") { "leasehold" } else { "user.leasehold" };
 const STICKY: u32 = 0o1000;
 
 /// macOS ignores the sticky bit when it creates a file.
 const IS_MARKED: bool = cfg!(target_os = "linux");
 
 async fn open(path: &Path) -> Store {
-    Store::new(Fs::open(path).durable(false).await.unwrap())
+    Store::new(Fs::open(path).create(true).durable(false).await.unwrap())
 }
 
 fn page() -> Attributes {

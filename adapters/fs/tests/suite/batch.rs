@@ -30,7 +30,7 @@ fn directory() -> TempDir {
 }
 
 async fn open(path: &Path) -> Store {
-    Store::new(Fs::open(path).await.unwrap())
+    Store::new(Fs::open(path).create(true).await.unwrap())
 }
 
 fn key(name: impl AsRef<str>) -> Key {
@@ -92,7 +92,7 @@ fn staged_files(root: &Path) -> usize {
 ///
 /// It finds the file by locking one after the other until a write of the key fails.
 async fn lock_key(root: &Path, name: &str) -> File {
-    let open = Fs::open(root).durable(false).lock_timeout(Duration::from_millis(1));
+    let open = Fs::open(root).create(true).durable(false).lock_timeout(Duration::from_millis(1));
     let other_store = Store::new(open.await.unwrap());
     for number in 0..64 {
         let lock = File::open(root.join(format!(".leasehold/locks/{number:02x}"))).unwrap();
@@ -108,7 +108,7 @@ async fn lock_key(root: &Path, name: &str) -> File {
 async fn batch_keeps_order_of_writes_to_one_key() {
     for durable in [true, false] {
         let root = directory();
-        let store = Store::new(Fs::open(root.path()).durable(durable).await.unwrap());
+        let store = Store::new(Fs::open(root.path()).create(true).durable(durable).await.unwrap());
         let many: Vec<_> = (0..600).map(|n| put(format!("d/k{}", n % 200), n.to_string())).collect();
         let results = batch(&store, many).await;
         for n in 0..200 {
@@ -154,7 +154,7 @@ async fn batch_keeps_order_of_gets_and_streams_of_one_key() {
 #[tokio::test]
 async fn failed_batch_entry_does_not_affect_others() {
     let root = directory();
-    let store = Store::new(Fs::open(root.path()).max_value_bytes(10).await.unwrap());
+    let store = Store::new(Fs::open(root.path()).create(true).max_value_bytes(10).await.unwrap());
     let old = store.put("matched", "old").await.unwrap();
     store.put("taken", "old").await.unwrap();
     let stale = store.put("moved", "old").await.unwrap();
@@ -216,7 +216,7 @@ async fn batch_delete_removes_empty_directories() {
 async fn cancelled_batch_leaves_complete_values_and_no_staged_files() {
     const KEYS: usize = 400;
     let root = directory();
-    let store = Store::new(Fs::open(root.path()).await.unwrap());
+    let store = Store::new(Fs::open(root.path()).create(true).await.unwrap());
     let all = |byte: u8| (0..KEYS).map(move |n| (format!("k{n}"), vec![byte; 5_000]));
     assert!(store.put_many(all(b'a')).await.iter().all(Result::is_ok));
     for (round, byte) in (b'b'..b'j').enumerate() {
@@ -370,7 +370,8 @@ async fn batch_version_follows_mtime_in_the_future() {
 #[tokio::test]
 async fn batch_entries_time_out_if_lock_is_not_released() {
     let root = directory();
-    let store = Store::new(Fs::open(root.path()).lock_timeout(Duration::from_millis(20)).await.unwrap());
+    let store =
+        Store::new(Fs::open(root.path()).create(true).lock_timeout(Duration::from_millis(20)).await.unwrap());
     store.put("stuck", "0").await.unwrap();
     let held = lock_key(root.path(), "stuck").await;
     let results = batch(&store, vec![put("stuck", "1"), delete("stuck"), put("free", "1")]).await;

@@ -28,7 +28,7 @@ fn directory() -> TempDir {
 
 /// Opens a store whose writes wait much longer for a lock than any step of a test takes.
 async fn open(root: &Path) -> Store {
-    Store::new(Fs::open(root).lock_timeout(Duration::from_secs(60)).await.unwrap())
+    Store::new(Fs::open(root).create(true).lock_timeout(Duration::from_secs(60)).await.unwrap())
 }
 
 fn hold_lock_files(root: &Path, numbers: Range<usize>) -> Vec<File> {

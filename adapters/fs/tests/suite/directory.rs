@@ -20,7 +20,7 @@ fn directory() -> TempDir {
 }
 
 async fn open(path: &Path) -> Store {
-    Store::new(Fs::open(path).durable(false).await.unwrap())
+    Store::new(Fs::open(path).create(true).durable(false).await.unwrap())
 }
 
 fn file_names(path: &Path) -> Vec<String> {
@@ -71,7 +71,8 @@ async fn delete_removes_empty_directories() {
 async fn concurrent_puts_and_deletes_in_one_directory_succeed() {
     for durable in [false, true] {
         let root = directory();
-        let open = || async { Store::new(Fs::open(root.path()).durable(durable).await.unwrap()) };
+        let open =
+            || async { Store::new(Fs::open(root.path()).create(true).durable(durable).await.unwrap()) };
         let churn = |store: Store, key: &'static str| async move {
             for _ in 0..300 {
                 store.put(key, "x").await.unwrap();
@@ -135,7 +136,8 @@ async fn store_behind_a_linked_root_is_listed() {
 async fn empty_directory_becomes_private_unless_shared() {
     let cases = [
         (0o755, "", 0o700),
-        (0o2750, "", 0o2700),
+        (0o2755, "", 0o2700),
+        (0o750, "", 0o750),
         (0o755, "lost+found", 0o700),
         (0o775, "", 0o775),
         (0o755, "photos%", 0o755),
@@ -145,7 +147,7 @@ async fn empty_directory_becomes_private_unless_shared() {
         let mode = || fs::metadata(root.path()).unwrap().permissions().mode() & 0o2777;
         fs::create_dir_all(root.path().join(content)).unwrap();
         fs::set_permissions(root.path(), fs::Permissions::from_mode(before)).unwrap();
-        Fs::open(root.path()).create(false).await.unwrap_err();
+        Fs::open(root.path()).await.unwrap_err();
         assert_eq!(mode(), before);
         open(root.path()).await;
         assert_eq!(mode(), after, "{before:o} with {content:?}");
@@ -165,7 +167,7 @@ async fn disk_that_ignores_case_opens_only_folded_stores() {
         fs::write(root.path().join(".leasehold/format"), format).unwrap();
         // Such a disk also finds the directory under this name. Few kernels can mount one.
         fs::create_dir_all(root.path().join(".LEASEHOLD")).unwrap();
-        assert_eq!(Fs::open(root.path()).await.err().map(|error| error.kind()), expected);
+        assert_eq!(Fs::open(root.path()).create(true).await.err().map(|error| error.kind()), expected);
     }
 }
 
@@ -192,18 +194,18 @@ async fn foreign_files_are_reported_and_not_changed() {
 #[tokio::test]
 async fn open_missing_directory_or_file_fails() {
     let root = directory();
-    let missing = Fs::open(root.path().join("no/where")).await.unwrap_err();
+    let missing = Fs::open(root.path().join("no/where")).create(true).await.unwrap_err();
     assert_eq!(missing.kind(), ErrorKind::InvalidInput);
     assert!(missing.to_string().contains("parent directory does not exist"), "{missing}");
-    let missing = Fs::open(root.path().join("nowhere")).create(false).await.unwrap_err();
+    let missing = Fs::open(root.path().join("nowhere")).await.unwrap_err();
     assert_eq!(missing.kind(), ErrorKind::StoreNotFound);
     assert!(missing.to_string().contains("no such directory"), "{missing}");
     fs::create_dir(root.path().join("empty")).unwrap();
-    let missing = Fs::open(root.path().join("empty")).create(false).await.unwrap_err();
+    let missing = Fs::open(root.path().join("empty")).await.unwrap_err();
     assert_eq!(missing.kind(), ErrorKind::StoreNotFound);
     assert_eq!(fs::read_dir(root.path().join("empty")).unwrap().count(), 0);
     fs::write(root.path().join("file"), "").unwrap();
-    let file = Fs::open(root.path().join("file")).await.unwrap_err();
+    let file = Fs::open(root.path().join("file")).create(true).await.unwrap_err();
     assert!(file.to_string().contains("a store needs a directory"), "{file}");
 }
 
@@ -215,7 +217,7 @@ async fn open_unreadable_directory_is_denied() {
     let path = root.path().join("store");
     open(&path).await.put("a", "1").await.unwrap();
     fs::set_permissions(&path, fs::Permissions::from_mode(0o000)).unwrap();
-    let denied = Fs::open(&path).await.unwrap_err();
+    let denied = Fs::open(&path).create(true).await.unwrap_err();
     assert_eq!(denied.kind(), ErrorKind::PermissionDenied);
     assert!(denied.to_string().contains("check the directory's owner and mode"), "{denied}");
     fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
@@ -233,7 +235,7 @@ async fn open_unknown_format_fails_and_changes_nothing() {
         ("", "not the description"),
     ] {
         fs::write(&format, content).unwrap();
-        let error = Fs::open(root.path()).await.unwrap_err();
+        let error = Fs::open(root.path()).create(true).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Corrupt);
         assert!(error.to_string().contains(message), "{error}");
         assert_eq!(fs::read_to_string(&format).unwrap(), content);
@@ -317,7 +319,12 @@ async fn removed_internal_files_are_created_again() {
 async fn put_times_out_if_lock_is_not_released() {
     let root = directory();
     let store = Store::new(
-        Fs::open(root.path()).durable(false).lock_timeout(Duration::from_millis(20)).await.unwrap(),
+        Fs::open(root.path())
+            .create(true)
+            .durable(false)
+            .lock_timeout(Duration::from_millis(20))
+            .await
+            .unwrap(),
     );
     store.put("a", "1").await.unwrap();
     let locks: Vec<_> = (0..64)
@@ -345,7 +352,8 @@ async fn versions_grow_if_clock_stops_or_steps_back() {
     let now = Arc::new(Mutex::new(start));
     let wall = now.clone();
     let environment = with_wall_time(move || *wall.lock().unwrap());
-    let store = Store::new(Fs::open(root.path()).durable(false).environment(environment).await.unwrap());
+    let store =
+        Store::new(Fs::open(root.path()).create(true).durable(false).environment(environment).await.unwrap());
     let number = |version: &leasehold_core::Version| {
         u64::from_str_radix(version.as_str().split('-').next().unwrap(), 16).unwrap()
     };
@@ -377,7 +385,7 @@ async fn versions_grow_if_clock_stops_or_steps_back() {
 #[tokio::test]
 async fn concurrent_durable_writes_succeed_at_any_depth() {
     let root = directory();
-    let store = Store::new(Fs::open(root.path()).await.unwrap());
+    let store = Store::new(Fs::open(root.path()).create(true).await.unwrap());
     let writers = (0..16).map(|task| {
         let store = store.clone();
         tokio::spawn(async move {
@@ -458,7 +466,8 @@ async fn empty_directory_of_sessions_stays_and_is_not_listed() {
 #[tokio::test]
 async fn put_over_size_limit_fails() {
     let root = directory();
-    let store = Store::new(Fs::open(root.path()).durable(false).max_value_bytes(10).await.unwrap());
+    let store =
+        Store::new(Fs::open(root.path()).create(true).durable(false).max_value_bytes(10).await.unwrap());
     store.put("a", "0123456789").await.unwrap();
     let error = store.put("a", "01234567890").await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidInput);
@@ -468,7 +477,8 @@ async fn put_over_size_limit_fails() {
 #[test]
 fn open_without_runtime_fails() {
     let root = directory();
-    let opened = futures_util::FutureExt::now_or_never(IntoFuture::into_future(Fs::open(root.path())));
+    let opened =
+        futures_util::FutureExt::now_or_never(IntoFuture::into_future(Fs::open(root.path()).create(true)));
     let error = opened.unwrap().unwrap_err();
     assert!(error.to_string().contains("Tokio runtime"), "{error}");
 }

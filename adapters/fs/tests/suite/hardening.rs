@@ -19,7 +19,7 @@ use leasehold_testkit::with_wall_time;
 async fn create_with_reused_inode_gets_new_version() {
     let root = tempfile::tempdir().unwrap();
     let still = UNIX_EPOCH + Duration::from_secs(4_000_000_000);
-    let other = Store::new(Fs::open(root.path()).durable(false).await.unwrap());
+    let other = Store::new(Fs::open(root.path()).create(true).durable(false).await.unwrap());
     let (armed, hooked) = (Arc::new(Mutex::new(false)), other.clone());
     let environment = with_wall_time({
         let armed = armed.clone();
@@ -34,7 +34,8 @@ async fn create_with_reused_inode_gets_new_version() {
             still
         }
     });
-    let store = Store::new(Fs::open(root.path()).durable(false).environment(environment).await.unwrap());
+    let store =
+        Store::new(Fs::open(root.path()).create(true).durable(false).environment(environment).await.unwrap());
     let mut versions = HashSet::new();
     for _ in 0..20 {
         assert!(versions.insert(store.put("k", "first").await.unwrap()));
@@ -53,7 +54,7 @@ async fn create_with_reused_inode_gets_new_version() {
 #[tokio::test]
 async fn latest_possible_mtime_does_not_affect_later_values() {
     let root = tempfile::tempdir().unwrap();
-    let store = Store::new(Fs::open(root.path()).durable(false).await.unwrap());
+    let store = Store::new(Fs::open(root.path()).create(true).durable(false).await.unwrap());
     store.put("k", "1").await.unwrap();
     let file = fs::File::options().write(true).open(root.path().join("k")).unwrap();
     file.set_modified(UNIX_EPOCH + Duration::from_secs(200_000_000_000)).unwrap();
@@ -71,7 +72,7 @@ async fn latest_possible_mtime_does_not_affect_later_values() {
 #[tokio::test]
 async fn if_match_with_invented_version_conflicts() {
     let root = tempfile::tempdir().unwrap();
-    let store = Store::new(Fs::open(root.path()).await.unwrap());
+    let store = Store::new(Fs::open(root.path()).create(true).await.unwrap());
     store.put("k", "1").await.unwrap();
     for invented in ["ffffffffffffffff-1", "1-1", "", "\"etag\""] {
         let version = leasehold_core::Version::new(invented);
@@ -90,7 +91,7 @@ async fn if_match_with_invented_version_conflicts() {
 #[tokio::test]
 async fn increment_of_long_value_fails() {
     let root = tempfile::tempdir().unwrap();
-    let store = Store::new(Fs::open(root.path()).durable(false).await.unwrap());
+    let store = Store::new(Fs::open(root.path()).create(true).durable(false).await.unwrap());
     for text in [format!("5{}important", " ".repeat(63)), format!("{}5", "0".repeat(64))] {
         store.put("n", text.as_str()).await.unwrap();
         assert_eq!(store.increment("n", 1).await.unwrap_err().kind(), ErrorKind::InvalidInput);
@@ -101,7 +102,7 @@ async fn increment_of_long_value_fails() {
 #[tokio::test]
 async fn held_lock_blocks_only_keys_of_its_stripe() {
     let root = tempfile::tempdir().unwrap();
-    let open = |timeout| Fs::open(root.path()).durable(false).lock_timeout(timeout);
+    let open = |timeout| Fs::open(root.path()).create(true).durable(false).lock_timeout(timeout);
     let store = Store::new(open(Duration::from_secs(600)).await.unwrap());
     let other_store = Store::new(open(Duration::from_millis(1)).await.unwrap());
     let large = vec![7_u8; 2 << 20];
@@ -146,7 +147,7 @@ async fn held_lock_blocks_only_keys_of_its_stripe() {
 #[tokio::test]
 async fn stream_longer_than_announced_is_not_read_to_its_end() {
     let root = tempfile::tempdir().unwrap();
-    let store = Store::new(Fs::open(root.path()).durable(false).await.unwrap());
+    let store = Store::new(Fs::open(root.path()).create(true).durable(false).await.unwrap());
     let chunks_read = Arc::new(AtomicUsize::new(0));
     let counter = chunks_read.clone();
     let endless = stream::repeat_with(move || {
@@ -162,7 +163,7 @@ async fn stream_longer_than_announced_is_not_read_to_its_end() {
 #[tokio::test]
 async fn too_deep_segment_directories_are_not_listed() {
     let root = tempfile::tempdir().unwrap();
-    let store = Store::new(Fs::open(root.path()).durable(false).await.unwrap());
+    let store = Store::new(Fs::open(root.path()).create(true).durable(false).await.unwrap());
     store.put("a", "1").await.unwrap();
     let mut path = root.path().to_owned();
     for _ in 0..60 {

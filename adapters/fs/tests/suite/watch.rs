@@ -16,7 +16,7 @@ use leasehold_core::{
 use leasehold_fs::Fs;
 
 async fn open(path: &Path) -> Store {
-    Store::new(Fs::open(path).durable(false).await.unwrap())
+    Store::new(Fs::open(path).create(true).durable(false).await.unwrap())
 }
 
 fn key(text: &str) -> WatchScope {

@@ -24,7 +24,8 @@ async fn memory_passes_object_store_tests() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn directory_passes_object_store_tests() {
     let directory = TempDir::new().unwrap();
-    integration_suite(Store::new(Fs::open(directory.path()).durable(false).await.unwrap())).await;
+    integration_suite(Store::new(Fs::open(directory.path()).create(true).durable(false).await.unwrap()))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

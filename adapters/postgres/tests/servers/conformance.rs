@@ -12,11 +12,11 @@ fn subject(server: &'static Server, parameters: &'static str) -> Subject {
         let limited_url = url.clone();
         let open = move || {
             let url = url.clone();
-            async move { Ok(Store::new(Postgres::open(url).await?)) }
+            async move { Ok(Store::new(Postgres::open(url).create(true).await?)) }
         };
         let open_limited = move |bytes| {
             let url = limited_url.clone();
-            async move { Ok(Store::new(Postgres::open(url).max_value_bytes(bytes).await?)) }
+            async move { Ok(Store::new(Postgres::open(url).create(true).max_value_bytes(bytes).await?)) }
         };
         Ok(Fixture::new(open).limited(open_limited))
     })

@@ -73,7 +73,9 @@ async fn idle_connections_close_without_a_further_call() {
     let Some(server) = Server::shared() else { return };
     server.open("idle").await;
     let clock = AdvancedClock::default();
-    let open = Postgres::open(server.url("idle&application_name=idle")).environment(clock.environment());
+    let open = Postgres::open(server.url("idle&application_name=idle"))
+        .create(true)
+        .environment(clock.environment());
     let store = Store::new(open.await.unwrap());
     use_connections(server, &store, "idle", 6).await;
     clock.advance(Duration::from_secs(10));
@@ -131,7 +133,9 @@ async fn forty_holders_that_start_together_fit_into_a_default_server() {
     let Some(server) = Server::start(&["-A", "trust"], &["-c", "max_connections=100"]) else { return };
     server.open("forty").await;
     let hold = async |number: usize| {
-        let store = Store::new(Postgres::open(server.url("forty&application_name=forty")).await.unwrap());
+        let store = Store::new(
+            Postgres::open(server.url("forty&application_name=forty")).create(true).await.unwrap(),
+        );
         let locks = Locks::connect(store, Node::new(format!("node-{number}")).unwrap()).await.unwrap();
         (locks.exclusive(format!("lock-{number}")).await.unwrap(), locks)
     };
@@ -179,7 +183,7 @@ async fn slow_cancelled_call_closes_the_idle_connections() {
     server.open("silent").await;
     let (relay, clock) = (TcpRelay::start(([127, 0, 0, 1], server.port).into()), AdvancedClock::default());
     let url = server.url_through(relay.address().port(), "silent&application_name=silent");
-    let store = Store::new(Postgres::open(url).environment(clock.environment()).await.unwrap());
+    let store = Store::new(Postgres::open(url).create(true).environment(clock.environment()).await.unwrap());
     use_connections(server, &store, "silent", 4).await;
     let old = processes(server, "silent").await;
 

@@ -70,13 +70,14 @@ async fn store_follows_the_primary() {
     created.put("k", "1").await.unwrap();
     let standby = primary.start_standby();
     standby.wait_until_ready().await;
-    let error = Postgres::open(standby.url("followed")).await.unwrap_err();
+    let error = Postgres::open(standby.url("followed")).create(true).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
     assert!(error.to_string().contains("standby"), "{error}");
 
     let hosts = format!("127.0.0.1:{},127.0.0.1:{}", standby.port, primary.port);
-    let store =
-        Store::new(Postgres::open(format!("postgres://app@{hosts}/postgres?table=followed")).await.unwrap());
+    let store = Store::new(
+        Postgres::open(format!("postgres://app@{hosts}/postgres?table=followed")).create(true).await.unwrap(),
+    );
     store.put("k", "2").await.unwrap();
     standby.wait_until_replicated(&primary).await;
     drop(primary);

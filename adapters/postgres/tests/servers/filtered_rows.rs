@@ -12,7 +12,7 @@ async fn assert_refused(store: &Store, url: &str, version: Version) {
         Operation::Delete(key, DeleteOptions::default()),
     ];
     let mut errors: Vec<Error> = vec![
-        Postgres::open(url).await.unwrap_err(),
+        Postgres::open(url).create(true).await.unwrap_err(),
         store.get("k").await.unwrap_err(),
         store.head("k").await.unwrap_err(),
         store.list("").await.unwrap_err(),
@@ -32,14 +32,14 @@ async fn row_level_security_fails_every_call() {
     let owner = server.open("secured").await;
     server.execute("CREATE ROLE tenant LOGIN; GRANT ALL ON secured, secured_operations TO tenant").await;
     let url = server.url("secured").replace("app@", "tenant@");
-    let store = Store::new(Postgres::open(&url).await.unwrap());
+    let store = Store::new(Postgres::open(&url).create(true).await.unwrap());
     let version = store.put("k", "1").await.unwrap();
     server.execute("ALTER TABLE secured ENABLE ROW LEVEL SECURITY").await;
     assert_refused(&store, &url, version).await;
 
     assert_eq!(owner.list("").await.unwrap().len(), 1);
     server.execute("ALTER ROLE tenant BYPASSRLS").await;
-    assert_eq!(Store::new(Postgres::open(&url).await.unwrap()).list("").await.unwrap().len(), 1);
+    assert_eq!(Store::new(Postgres::open(&url).create(true).await.unwrap()).list("").await.unwrap().len(), 1);
 }
 
 #[tokio::test]

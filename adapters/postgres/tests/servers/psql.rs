@@ -137,7 +137,7 @@ async fn self_signed_certificate_has_the_outcome_of_psql() {
 async fn child_entry() {
     let (url, key) = (env::var(URL_VARIABLE).unwrap(), env::var(KEY_VARIABLE).unwrap());
     let outcome: Result<String> = async {
-        let store = Store::new(Postgres::open(url).create(false).await?);
+        let store = Store::new(Postgres::open(url).await?);
         store.put(key.as_str(), "").await?;
         store.get(key.as_str()).await?.unwrap().text().await
     }

@@ -47,7 +47,7 @@ async fn concurrent_opens_create_one_store() {
         for _ in 0..8 {
             let url = server.url(&format!("opened_{round}&notify=true"));
             tasks.spawn(async move {
-                let store = Store::new(Postgres::open(url).await.unwrap());
+                let store = Store::new(Postgres::open(url).create(true).await.unwrap());
                 store.increment("opens", 1).await.unwrap()
             });
         }
@@ -62,14 +62,14 @@ async fn administrator_can_create_the_tables() {
     server.execute("CREATE ROLE guest LOGIN").await;
     server.execute("REVOKE CREATE ON SCHEMA public FROM public").await;
     let url = server.url("prepared").replace("app@", "guest@");
-    let error = Postgres::open(&url).await.unwrap_err();
+    let error = Postgres::open(&url).create(true).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::PermissionDenied, "{error}");
     assert!(error.to_string().contains("leasehold init --sql"), "{error}");
 
     let schema = Postgres::open(&url).schema().unwrap();
     server.execute(&schema).await;
     server.execute(&schema).await;
-    let store = Store::new(Postgres::open(&url).await.unwrap());
+    let store = Store::new(Postgres::open(&url).create(true).await.unwrap());
     let error = store.put("k", "v").await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::PermissionDenied, "{error}");
     let grant = "GRANT SELECT, INSERT, UPDATE, DELETE ON prepared, prepared_operations TO guest";
@@ -82,11 +82,12 @@ async fn open_foreign_or_missing_table_fails() {
     let Some(server) = Server::shared() else { return };
     server.open("ready").await;
     server.execute("CREATE TABLE foreign_table (key text, value text)").await;
-    let error = Postgres::open(server.url("foreign_table")).await.unwrap_err();
+    let error = Postgres::open(server.url("foreign_table")).create(true).await.unwrap_err();
     assert!(error.to_string().contains("another application"), "{error}");
-    let error = Postgres::open(server.url("missing")).create(false).await.unwrap_err();
+    let error = Postgres::open(server.url("missing")).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::StoreNotFound, "{error}");
-    let error = Postgres::open(server.url("t").replace("/postgres?", "/none?")).await.unwrap_err();
+    let error =
+        Postgres::open(server.url("t").replace("/postgres?", "/none?")).create(true).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidInput, "{error}");
 }
 
@@ -108,7 +109,7 @@ async fn writes_raise_only_a_synchronous_commit_that_is_off() {
         ("local", "", "local"),
     ] {
         server.execute(&format!("DELETE FROM seen; ALTER ROLE app SET synchronous_commit = {setting}")).await;
-        let store = Store::new(Postgres::open(server.url("durable") + parameter).await.unwrap());
+        let store = Store::new(Postgres::open(server.url("durable") + parameter).create(true).await.unwrap());
         assert_eq!(store.capabilities().supports(Capability::Durable), expected != "off");
         store.put("k", "1").await.unwrap();
         store.increment("k", 1).await.unwrap();
@@ -152,8 +153,9 @@ async fn read_only_role_reads_and_is_not_called_a_standby() {
     let create = "CREATE ROLE reporter LOGIN; GRANT SELECT ON reported TO reporter;
                   ALTER ROLE reporter SET default_transaction_read_only = on";
     server.execute(create).await;
-    let store =
-        Store::new(Postgres::open(server.url("reported").replace("app@", "reporter@")).await.unwrap());
+    let store = Store::new(
+        Postgres::open(server.url("reported").replace("app@", "reporter@")).create(true).await.unwrap(),
+    );
     assert_eq!(store.list("").await.unwrap().len(), 1);
     let get = Operation::Get(Key::new("k").unwrap(), GetOptions::default());
     store.batch(vec![get], BatchOptions::atomic()).await.remove(0).unwrap();
@@ -162,7 +164,8 @@ async fn read_only_role_reads_and_is_not_called_a_standby() {
 
     server.execute("CREATE DATABASE retired").await;
     server.execute("ALTER DATABASE retired SET default_transaction_read_only = on").await;
-    let error = Postgres::open(server.url("t").replace("/postgres?", "/retired?")).await.unwrap_err();
+    let error =
+        Postgres::open(server.url("t").replace("/postgres?", "/retired?")).create(true).await.unwrap_err();
     assert!(error.kind() == ErrorKind::Unavailable && error.message().contains("read_only"), "{error}");
 }
 
@@ -183,4 +186,15 @@ async fn overwrite_after_a_clock_step_has_a_later_time() {
     store.increment("a", 1).await.unwrap();
     times.push(time().await);
     assert!(times.is_sorted_by(|earlier, later| earlier < later), "{times:?}");
+}
+
+#[tokio::test]
+async fn increment_removes_the_attributes_of_the_old_content() {
+    let Some(server) = Server::shared() else { return };
+    let store = server.open("counted").await;
+    let attributes = Attributes::new().with("mtime", "1").unwrap();
+    store.put("n", "1").attributes(attributes.with("owner", "ada").unwrap()).await.unwrap();
+    store.increment("n", 1).await.unwrap();
+    let attributes = store.head("n").await.unwrap().unwrap().attributes;
+    assert_eq!(Vec::from_iter(attributes.iter()), [("owner", "ada")]);
 }

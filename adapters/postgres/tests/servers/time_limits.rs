@@ -20,9 +20,12 @@ async fn silent_first_host_does_not_hide_the_next() {
     // The kernel accepts connections, and nothing reads them.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let hosts = format!("{},127.0.0.1:{}", silent.local_addr().unwrap(), server.port);
-    in_time(Postgres::open(format!("postgres://app@{hosts}/postgres?table=ready&connect_timeout=600")))
-        .await
-        .unwrap();
+    in_time(
+        Postgres::open(format!("postgres://app@{hosts}/postgres?table=ready&connect_timeout=600"))
+            .create(true),
+    )
+    .await
+    .unwrap();
 }
 
 #[tokio::test]
@@ -75,7 +78,7 @@ async fn open_with_notify_waits_for_no_other_transaction() {
     let Some(server) = Server::shared() else { return };
     server.open("busy").await;
     let watches = async || {
-        let store = in_time(Postgres::open(server.url("busy&notify=true"))).await.unwrap();
+        let store = in_time(Postgres::open(server.url("busy&notify=true")).create(true)).await.unwrap();
         Store::new(store).capabilities().supports(Capability::Watch)
     };
     let other = server.connect().await.unwrap();

@@ -30,7 +30,7 @@ async fn certificate_and_password_are_checked() {
     server.wait_until_ready().await;
     let open = async |host: &str, parameters: &str| {
         let url = format!("postgres://app:{ENCODED}@{host}:{}/postgres?{parameters}", server.port);
-        let opened = Postgres::open(url.replace("AUTHORITY", &path("authority"))).await;
+        let opened = Postgres::open(url.replace("AUTHORITY", &path("authority"))).create(true).await;
         if let Err(error) = &opened {
             for text in [error.to_string(), format!("{error:?}")] {
                 assert!(!text.contains(PASSWORD) && !text.contains(ENCODED), "{text}");
@@ -55,7 +55,7 @@ async fn certificate_and_password_are_checked() {
         assert!(error.to_string().contains("certificate"), "{error}");
     }
     let url = format!("postgres://app:wrong@localhost:{}/postgres", server.port);
-    let error = Postgres::open(url).await.unwrap_err();
+    let error = Postgres::open(url).create(true).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::PermissionDenied, "{error}");
 
     // An editor on Windows saves the files, and then the password changes.
@@ -69,6 +69,7 @@ async fn certificate_and_password_are_checked() {
         format!("sslmode=verify-full&sslrootcert={}&passfile={}", path("saved"), path("passfile"));
     let store = Store::new(
         Postgres::open(format!("postgres://app@localhost:{}/postgres?{parameters}", server.port))
+            .create(true)
             .await
             .unwrap(),
     );

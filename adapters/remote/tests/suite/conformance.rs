@@ -22,7 +22,7 @@ fn memory() -> Subject {
 fn directory() -> Subject {
     Subject::new("directory over the network", || async {
         let directory = TempDir::new().expect("a temporary directory can be created");
-        let store = Store::new(Fs::open(directory.path()).durable(false).await?);
+        let store = Store::new(Fs::open(directory.path()).create(true).durable(false).await?);
         let server = StoreServer::new(store).anonymous().bind("127.0.0.1:0").await?;
         let address = server.address().to_string();
         Ok(Fixture::new(move || connect(address.clone())).guarded_by((server, directory)))

@@ -12,11 +12,13 @@ fn database() -> Subject {
         let limited_path = path.clone();
         let open = move || {
             let path = path.clone();
-            async move { Ok(Store::new(Sqlite::open(path).durable(false).await?)) }
+            async move { Ok(Store::new(Sqlite::open(path).create(true).durable(false).await?)) }
         };
         let open_limited = move |bytes| {
             let path = limited_path.clone();
-            async move { Ok(Store::new(Sqlite::open(path).durable(false).max_value_bytes(bytes).await?)) }
+            async move {
+                Ok(Store::new(Sqlite::open(path).create(true).durable(false).max_value_bytes(bytes).await?))
+            }
         };
         Ok(Fixture::new(open).limited(open_limited).guarded_by(directory))
     })

@@ -17,7 +17,7 @@ use rusqlite::Connection;
 use tempfile::tempdir;
 
 async fn open(path: &Path) -> Store {
-    Store::new(Sqlite::open(path).durable(false).await.unwrap())
+    Store::new(Sqlite::open(path).create(true).durable(false).await.unwrap())
 }
 
 /// Returns the value of the only key in a copy of the file, without the files beside it.
@@ -58,7 +58,7 @@ async fn file_alone_has_all_writes_after_drop_or_checkpoint() {
 async fn drop_does_not_wait_for_another_writer() {
     let directory = tempdir().unwrap();
     let path = directory.path().join("app.db");
-    let store = Store::new(Sqlite::open(&path).lock_timeout(Duration::MAX).await.unwrap());
+    let store = Store::new(Sqlite::open(&path).create(true).lock_timeout(Duration::MAX).await.unwrap());
     let other = Connection::open(&path).unwrap();
     other.execute_batch("BEGIN IMMEDIATE").unwrap();
     assert!(store.put("k", "abandoned").into_future().now_or_never().is_none());
@@ -85,7 +85,7 @@ async fn dump_restores_to_a_store() {
         let restore = Command::new("sqlite3").arg(&path).stdin(dump.stdout.take().unwrap()).status().unwrap();
         assert!(dump.wait().unwrap().success() && restore.success());
 
-        let restored = Store::new(Sqlite::open(&path).create(false).await.unwrap());
+        let restored = Store::new(Sqlite::open(&path).await.unwrap());
         let text = restored.get("text").await.unwrap().unwrap();
         assert_eq!((&text.metadata.version, &text.metadata.attributes), (&version, &attributes));
         assert_eq!(text.text().await.unwrap(), "it's\r\ntext");

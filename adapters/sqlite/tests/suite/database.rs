@@ -23,7 +23,7 @@ use tempfile::tempdir;
 use tokio::task::JoinSet;
 
 async fn open(path: &Path) -> Store {
-    Store::new(Sqlite::open(path).await.unwrap())
+    Store::new(Sqlite::open(path).create(true).await.unwrap())
 }
 
 #[tokio::test]
@@ -109,7 +109,7 @@ async fn open_foreign_file_fails_and_changes_nothing() {
     let path = directory.path().join("file");
     let refuse = async |kind| {
         let before = fs::read(&path).unwrap();
-        let error = Sqlite::open(&path).await.unwrap_err();
+        let error = Sqlite::open(&path).create(true).await.unwrap_err();
         assert_eq!(error.kind(), kind, "{error}");
         assert!(fs::read(&path).unwrap() == before, "{error}");
     };
@@ -136,7 +136,7 @@ async fn open_foreign_file_fails_and_changes_nothing() {
     let path = directory.path().join("newer.db");
     drop(open(&path).await);
     Connection::open(&path).unwrap().pragma_update(None, "user_version", 2).unwrap();
-    let error = Sqlite::open(&path).await.unwrap_err();
+    let error = Sqlite::open(&path).create(true).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Corrupt, "{error}");
     assert!(error.to_string().contains("newer program"), "{error}");
 }
@@ -146,7 +146,7 @@ async fn open_without_create_needs_a_store() {
     let directory = tempdir().unwrap();
     let path = directory.path().join("app.db");
     let not_found = async || {
-        let error = Sqlite::open(&path).create(false).await.unwrap_err();
+        let error = Sqlite::open(&path).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::StoreNotFound, "{error}");
     };
     not_found().await;
@@ -155,8 +155,8 @@ async fn open_without_create_needs_a_store() {
     not_found().await;
     assert_eq!(fs::metadata(&path).unwrap().len(), 0);
     drop(open(&path).await);
-    Sqlite::open(&path).create(false).await.unwrap();
-    let error = Sqlite::open(directory.path().join("missing/app.db")).await.unwrap_err();
+    Sqlite::open(&path).await.unwrap();
+    let error = Sqlite::open(directory.path().join("missing/app.db")).create(true).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidInput, "{error}");
 }
 
@@ -170,7 +170,7 @@ async fn links_to_the_file_are_followed_or_refused() {
     assert_eq!(text(&store, "a").await.unwrap(), "through the link");
     fs::remove_file(&link).unwrap();
     fs::hard_link(&path, &link).unwrap();
-    let error = Sqlite::open(&link).await.unwrap_err();
+    let error = Sqlite::open(&link).create(true).await.unwrap_err();
     assert!(error.to_string().contains("hard links"), "{error}");
 }
 
@@ -228,7 +228,8 @@ async fn replaced_file_is_reported() {
 async fn put_while_another_program_writes_fails_after_the_timeout() {
     let directory = tempdir().unwrap();
     let path = directory.path().join("app.db");
-    let store = Store::new(Sqlite::open(&path).lock_timeout(Duration::from_millis(50)).await.unwrap());
+    let store =
+        Store::new(Sqlite::open(&path).create(true).lock_timeout(Duration::from_millis(50)).await.unwrap());
     store.put("a", "1").await.unwrap();
     let other = Connection::open(&path).unwrap();
     other.execute_batch("BEGIN IMMEDIATE; DELETE FROM leasehold").unwrap();
@@ -248,7 +249,7 @@ async fn log_stays_small_while_reads_overlap() {
     let directory = tempdir().unwrap();
     let path = directory.path().join("app.db");
     // The writer changes the time limit while it empties the log.
-    let builder = Sqlite::open(&path).durable(false).lock_timeout(Duration::MAX);
+    let builder = Sqlite::open(&path).create(true).durable(false).lock_timeout(Duration::MAX);
     let store = Store::new(builder.await.unwrap());
     let readers = [Connection::open(&path).unwrap(), Connection::open(&path).unwrap()];
     let (written, turns) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));

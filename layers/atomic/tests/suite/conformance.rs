@@ -31,7 +31,7 @@ fn directory() -> Subject {
         let path = directory.path().to_owned();
         let open = move || {
             let path = path.clone();
-            async move { Ok(Store::new(leasehold_fs::Fs::open(path).durable(false).await?)) }
+            async move { Ok(Store::new(leasehold_fs::Fs::open(path).create(true).durable(false).await?)) }
         };
         Ok(Fixture::new(open).guarded_by(directory))
     })

@@ -118,7 +118,9 @@ async fn overlapping_members_are_refused_without_a_trace() {
 #[tokio::test]
 async fn directory_inside_another_member_is_refused() {
     let directory = tempfile::tempdir().unwrap();
-    let open = async |name| Store::new(leasehold_fs::Fs::open(directory.path().join(name)).await.unwrap());
+    let open = async |name| {
+        Store::new(leasehold_fs::Fs::open(directory.path().join(name)).create(true).await.unwrap())
+    };
     let (outer, sibling) = (open("a").await, open("ab").await);
     std::os::unix::fs::symlink("a", directory.path().join("link")).unwrap();
     for name in ["a/inner", "link/inner", "link"] {

@@ -61,7 +61,7 @@ fn over_memory() -> Subject {
 fn over_directories() -> Subject {
     let subject = Subject::new("regions in directories", || async {
         let directory = tempfile::tempdir().expect("a temporary directory can be created");
-        let member = |name: &str| Fs::open(directory.path().join(name)).durable(false);
+        let member = |name: &str| Fs::open(directory.path().join(name)).create(true).durable(false);
         let (eu, us) = (member("eu").await?, member("us").await?);
         fixture(Store::new(eu), Store::new(us), directory).await
     });

@@ -65,7 +65,10 @@ fn over_directories() -> Subject {
         let open_both = move || {
             let (old, new) = (path.join("old"), path.join("new"));
             async move {
-                let (old, new) = (Fs::open(old).durable(false).await?, Fs::open(new).durable(false).await?);
+                let (old, new) = (
+                    Fs::open(old).create(true).durable(false).await?,
+                    Fs::open(new).create(true).durable(false).await?,
+                );
                 open(Store::new(old), Store::new(new)).await
             }
         };

@@ -93,7 +93,7 @@ fn over_directories() -> Subject {
             // The functions of the fixture keep the directory until the copies were compared.
             let directory = directory.clone();
             async move {
-                let member = |name: &str| Fs::open(directory.path().join(name)).durable(false);
+                let member = |name: &str| Fs::open(directory.path().join(name)).create(true).durable(false);
                 let (primary, replica) = (member("home").await?, member("copy").await?);
                 open(Store::new(primary), [Store::new(replica)]).await
             }

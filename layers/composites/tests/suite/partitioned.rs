@@ -69,8 +69,8 @@ fn over_directories() -> Subject {
         let open_both = move || {
             let (first, second) = (path.join("1"), path.join("2"));
             async move {
-                let first = Fs::open(first).durable(false).await?;
-                let second = Fs::open(second).durable(false).await?;
+                let first = Fs::open(first).create(true).durable(false).await?;
+                let second = Fs::open(second).create(true).durable(false).await?;
                 open(Store::new(first), Store::new(second)).await
             }
         };

@@ -55,7 +55,8 @@ fn over_directories(seed: u64) -> Subject {
         let open_all = move || {
             let path = path.clone();
             async move {
-                let member = |index: usize| Fs::open(path.join(index.to_string())).durable(false);
+                let member =
+                    |index: usize| Fs::open(path.join(index.to_string())).create(true).durable(false);
                 let (one, two, three) = (member(0).await?, member(1).await?, member(2).await?);
                 open([Store::new(one), Store::new(two), Store::new(three)], seed).await
             }

@@ -62,7 +62,10 @@ fn over_directories() -> Subject {
         let open_both = move || {
             let (hot, cold) = (path.join("hot"), path.join("cold"));
             async move {
-                let (hot, cold) = (Fs::open(hot).durable(false).await?, Fs::open(cold).durable(false).await?);
+                let (hot, cold) = (
+                    Fs::open(hot).create(true).durable(false).await?,
+                    Fs::open(cold).create(true).durable(false).await?,
+                );
                 open(Store::new(hot), Store::new(cold)).await
             }
         };

@@ -15,7 +15,7 @@ use super::{Mirror, keys, memory, open, text};
 async fn heal_restores_damaged_values_in_both_stores() {
     let directory = tempfile::tempdir().unwrap();
     let store = async |name: &str| {
-        let store = Fs::open(directory.path().join(name)).durable(false).await.unwrap();
+        let store = Fs::open(directory.path().join(name)).create(true).durable(false).await.unwrap();
         Store::new(store).layer(Verify::new())
     };
     let mirror = open(&store("home").await, &store("copy").await).await;
