@@ -194,12 +194,7 @@ impl SnapshotWriter {
             KeyKind::LogArchive => return Ok(Some(ReadValue::Saved(placeholder(key, listed.version)))),
             _ => {}
         }
-        let is_unchanged = |KnownValue { saved, trust }: &KnownValue| match trust {
-            Trust::Content => false,
-            Trust::Stamp => saved.stamp.is_some() && saved.stamp == stamp(&self.source, &listed),
-            Trust::Version => saved.version == listed.version,
-        };
-        let bytes = match known.as_ref().is_some_and(is_unchanged) {
+        let bytes = match known.as_ref().is_some_and(|known| self.seems_unchanged(known, &listed)) {
             true => 0,
             // A segment is checked in memory, where it can be much larger than in the list.
             false if segment.is_some() && listed.size > MAX_SMALL_BYTES => u64::MAX,
@@ -210,8 +205,9 @@ impl SnapshotWriter {
         let mut reservation = self.memory.reserve(bytes).await;
         // Otherwise each waiting read would add its own timeout.
         self.interruption.result()?;
+        let read = || self.source.get(&key).into_future();
         let object = match known {
-            None => self.source.get(&key).await?,
+            None => read().await?,
             Some(KnownValue { saved: mut known, trust }) => {
                 match self.read_if_changed(&listed, &mut known, trust).await? {
                     GetResult::NotModified => return Ok(Some(ReadValue::Saved(known))),
@@ -219,8 +215,7 @@ impl SnapshotWriter {
                 }
             }
         };
-        let object = reservation.fit(object, || self.source.get(&key).into_future()).await?;
-        let Some(object) = object else { return Ok(None) };
+        let Some(object) = reservation.fit(object, read).await? else { return Ok(None) };
         let stamp = settled_stamp(&self.source, &listed, &object.metadata);
         let Metadata { version, size, attributes, .. } = object.metadata.clone();
         if is_stub(&attributes) {
@@ -260,6 +255,14 @@ impl SnapshotWriter {
         let data = self.new_data();
         self.repository.put(data_key(&data), content).await?;
         Ok(Some(ReadValue::Saved(saved(key, checksum.get(), data))))
+    }
+
+    fn seems_unchanged(&self, KnownValue { saved, trust }: &KnownValue, listed: &Metadata) -> bool {
+        match trust {
+            Trust::Content => false,
+            Trust::Stamp => saved.stamp.is_some() && saved.stamp == stamp(&self.source, listed),
+            Trust::Version => saved.version == listed.version,
+        }
     }
 
     /// Checks that the log of `key`, if it has one, will be saved. Returns the name of a segment.

@@ -22,8 +22,8 @@ use futures_util::future::{FutureExt, OptionFuture, join};
 use leasehold_core::{
     Capability, Environment, Error, ErrorKind, GetOptions, GetResult, Key, Metadata, Object, PatternMap,
     Precondition, PutOptions, Result, StorageAdapter, Store,
-    job::Memory,
-    safety::{Evidence, Gate, Refusal},
+    job::{Memory, Reservation},
+    safety::{Evidence, Gate},
 };
 use leasehold_formats::KnownKey;
 use parking_lot::Mutex;
@@ -33,6 +33,7 @@ use self::{
     layers_above::LayersAbove,
     link::Link,
     manifest::Order,
+    nested_keys::is_unfit,
     references::UsedData,
     shared_gate::SharedGate,
     source_attribute::{Stored, copy_attributes, with_absent_at, with_read_time},
@@ -188,6 +189,16 @@ impl Copied {
     }
 }
 
+impl Replaced {
+    fn new(stored: Stored, metadata: Metadata) -> Self {
+        match stored {
+            Stored::Copy(copied) => Self::Copy(copied),
+            Stored::Tombstone(_) => Self::Nothing,
+            Stored::Foreign => Self::Foreign(metadata),
+        }
+    }
+}
+
 impl Replica {
     pub(crate) fn new(primary: &Store, store: &Store, scope: Scope) -> Self {
         let (folder, name) = (scope.reserved.folder().to_owned(), scope.primary.clone());
@@ -291,12 +302,7 @@ impl Replica {
                     if conflicts >= 2 && !matches!(stored, Stored::Tombstone(Some(_)) | Stored::Foreign) {
                         return Ok(so_far);
                     }
-                    let replaced = match stored {
-                        Stored::Copy(copied) => Replaced::Copy(copied),
-                        Stored::Tombstone(_) => Replaced::Nothing,
-                        Stored::Foreign => Replaced::Foreign(metadata),
-                    };
-                    (condition, replaced)
+                    (condition, Replaced::new(stored, metadata))
                 }
             };
             let trusted = match &replaced {
@@ -312,17 +318,12 @@ impl Replica {
             let read_at = (!self.scope.peers.is_empty()).then(|| self.environment.clock.wall());
             // The keys that must be copied before this one cannot wait for its memory.
             let rules = CopyRules { read_at, memory: None, ..rules };
-            let primary = match self.read_primary(key, trusted).await? {
+            let primary = match self.read_reserved(key, trusted, memory.as_mut()).await? {
                 GetResult::NotModified => return Ok(so_far),
                 GetResult::NotFound if written.is_some() && replaced == Replaced::Nothing => {
                     return Ok(so_far);
                 }
                 primary => primary.found(),
-            };
-            let again = || async { Ok(self.read_primary(key, None).await?.found()) };
-            let primary = match &mut memory {
-                Some(reservation) => reservation.fit(primary, again).await?,
-                None => primary,
             };
             let can_replace_newer = matches!(condition, Precondition::Matches(_))
                 && !self.store.capabilities().supports(Capability::UniqueVersions);
@@ -330,12 +331,9 @@ impl Replica {
             let is_absent = condition == Precondition::Absent;
             match self.replace(key, condition, replaced, primary, rules).await {
                 Err(error) if error.is_lost_race() => conflicts += 1,
-                Err(error) if Refusal::of(&error) == Some(Refusal::UnfitKey) => match read {
-                    // The replica would refuse a late copy of the value, too.
-                    None if is_absent => return Ok(so_far),
-                    Some(_) if Box::pin(self.remove_tombstones_above(key)).await? => {}
-                    _ => return Err(self.warn_of_rejection(key, rules, error)),
-                },
+                // The replica would refuse a late copy of the value, too.
+                Err(error) if is_unfit(&error) && read.is_none() && is_absent => return Ok(so_far),
+                Err(error) if is_unfit(&error) => Box::pin(self.unblock(key, rules, error)).await?,
                 Err(_) if self.has_changed_while_waiting(key, read.as_ref()).await => {}
                 Ok(Copied::PrimaryIsOlder) => return Ok(Copied::PrimaryIsOlder),
                 // Others may have copied a newer value, and then one that equals the first one. It
@@ -436,8 +434,7 @@ impl Replica {
         options.progress = upload.as_ref().filter(|_| is_large).map(|upload| upload.progress());
         rules.gate.put(key, body, options, evidence).await.map(|_| effect).map_err(|error| {
             // The caller can still remove the cause.
-            let is_unfit = Refusal::of(&error) == Some(Refusal::UnfitKey);
-            if is_unfit { error } else { self.warn_of_rejection(key, rules, error) }
+            if is_unfit(&error) { error } else { self.warn_of_rejection(key, rules, error) }
         })
     }
 
@@ -463,6 +460,22 @@ impl Replica {
         Ok(copied.is_some()
             && !self.has_unique_versions()
             && self.head_in_primary(key).await?.as_ref() == copied)
+    }
+
+    /// Works like [`read_primary`](Self::read_primary), and lets the value fit its `reservation`.
+    async fn read_reserved(
+        &self,
+        key: &Key,
+        copied: Option<Metadata>,
+        reservation: Option<&mut Reservation<'_>>,
+    ) -> Result<GetResult> {
+        match (self.read_primary(key, copied).await?, reservation) {
+            (GetResult::Found(object), Some(reservation)) => {
+                let again = || async { Ok(self.read_primary(key, None).await?.found()) };
+                Ok(reservation.fit(Some(object), again).await?.map_or(GetResult::NotFound, GetResult::Found))
+            }
+            (result, _) => Ok(result),
+        }
     }
 
     /// Reads the value in the primary unless it is the one that was `copied`.

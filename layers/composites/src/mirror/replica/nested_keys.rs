@@ -1,14 +1,18 @@
 //! Removes the tombstones that block a key in a replica that cannot have both `a` and `a/b`, such as MinIO.
 
-use leasehold_core::{DeleteOptions, Key, Result};
+use leasehold_core::{DeleteOptions, Error, Key, Result, safety::Refusal};
 
-use super::{Replica, Stored};
+use super::{CopyRules, Replica, Stored};
+
+pub(super) fn is_unfit(error: &Error) -> bool {
+    Refusal::of(error) == Some(Refusal::UnfitKey)
+}
 
 impl Replica {
-    /// Deletes the tombstones whose keys are folders of `key`. Returns `true` if there was one.
+    /// Deletes the tombstones whose keys are folders of `key`. Returns `refusal` if there is none.
     ///
     /// If writes wait for only some replicas, a recovery needs each tombstone, so they stay.
-    pub(super) async fn remove_tombstones_above(&self, key: &Key) -> Result<bool> {
+    pub(super) async fn unblock(&self, key: &Key, rules: CopyRules<'_>, refusal: Error) -> Result<()> {
         let mut is_removed = false;
         let folders = key.match_indices('/').filter_map(|(end, _)| Key::new(&key[..end]).ok());
         for folder in Vec::from_iter(folders.filter(|_| self.scope.peers.is_empty())) {
@@ -20,6 +24,6 @@ impl Replica {
                 is_removed = true;
             }
         }
-        Ok(is_removed)
+        if is_removed { Ok(()) } else { Err(self.warn_of_rejection(key, rules, refusal)) }
     }
 }
