@@ -66,7 +66,8 @@
 //!
 //! - **Restore a backup** with `etcdutl snapshot restore --bump-revision 1000000000
 //!   --mark-compacted`. Otherwise versions and fencing tokens repeat, and a client could overwrite
-//!   a value that it has never read.
+//!   a value that it has never read. With another cluster id, the store is a clone until you run
+//!   `leasehold adopt`.
 //! - **`etcdctl make-mirror`** copies the values without their attributes. Use a snapshot of etcd,
 //!   or `leasehold migrate`.
 //! - **Upgrade etcd** 3.4.20 to 3.4.41, 3.5.0 to 3.5.27 and 3.6.0 to 3.6.8. After its process was
