@@ -249,7 +249,7 @@ impl Place<'_> {
         }
     }
 
-    /// Returns `path` as it is from the working directory. `~` is the home directory, as in a shell.
+    /// Returns `path` as it is from the working directory. `~` is the home directory.
     fn resolve_path(self, path: &Path) -> PathBuf {
         let below_home = path.strip_prefix("~").ok().and_then(|rest| Some(env::home_dir()?.join(rest)));
         below_home.unwrap_or_else(|| Path::new(self.directory).join(path))

@@ -108,8 +108,8 @@ impl FsBuilder {
     /// Sets whether a missing directory is created, and an existing one becomes a store. The
     /// default is `false`.
     ///
-    /// The parent must exist. Leave this out in a service, which would otherwise start with an empty
-    /// store if its disk is not mounted.
+    /// The parent must exist. Leave this out in a service, which would otherwise start with an
+    /// empty store if its disk is not mounted.
     pub fn create(mut self, create: bool) -> Self {
         self.create = create;
         self

@@ -111,7 +111,7 @@ impl KnownHistories {
         }
     }
 
-    /// Returns the history of the value that `precondition` expects. It is empty if that is unknown.
+    /// Returns the history of the value that `precondition` expects, or an empty one.
     pub(crate) fn of(&self, key: &str, precondition: &Precondition) -> WriteHistory {
         let Precondition::Matches(expected) = precondition else { return WriteHistory::default() };
         let mut known = self.0.lock();

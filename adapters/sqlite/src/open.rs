@@ -61,7 +61,7 @@ impl Sqlite {
     /// # Errors
     /// `.await` returns:
     ///
-    /// - [`StoreNotFound`](leasehold_core::ErrorKind::StoreNotFound) if the file is missing or empty.
+    /// - [`StoreNotFound`](leasehold_core::ErrorKind::StoreNotFound) if `path` is no store.
     /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the file is not an SQLite
     ///   database or belongs to another application, which is never changed. Also if it has several
     ///   hard links or is mounted without its directory, if its directory does not exist, if

@@ -17,7 +17,7 @@ const STAMP: &str = "origin-stamp-";
 const INODE: &str = "inode";
 /// The attribute of that record with the birth time of such a store, in nanoseconds since 1970.
 const BORN: &str = "born";
-/// The attributes of that record with the [ids of a database](crate::Capabilities::with_database_ids).
+/// The attributes of that record with the ids of a database.
 const CLUSTER: &str = "cluster";
 const TABLE: &str = "table";
 /// The attribute of that record with a hash of the name of the store.
@@ -36,8 +36,8 @@ const TOKEN_BYTES: u64 = 32;
 /// the witness, and another one with its version. Database files, dumps and hard links keep their
 /// versions. So that record also has the inode and the birth time of the file or directory, or the
 /// ids of the database. A copied bucket lacks these attributes, or has another URL and another time
-/// of the witness. Above `Encrypt` or `Verify`, the name of a third value has the version, the inode
-/// and that time, for readers without that layer.
+/// of the witness. Above `Encrypt` or `Verify`, the name of a third value has the version, the
+/// inode and that time, for readers without that layer.
 ///
 /// Any other clone that keeps versions looks like the original. Examples are an image of a disk,
 /// and a physical copy of a database server.

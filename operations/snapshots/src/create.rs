@@ -37,8 +37,8 @@ const MAX_FUTILE_ATTEMPTS: usize = 10;
 /// If the source [has moments](Store::has_moments), the snapshot shows one of them. If the server
 /// gives that moment up, the request starts again at a new one, and reads only the values that it
 /// lacks. It fails after ten attempts without progress. In any other source, keys are read one by
-/// one, so the snapshot can have a part of a transaction. [`Snapshot::is_point_in_time`] records the
-/// difference.
+/// one, so the snapshot can have a part of a transaction. [`Snapshot::is_point_in_time`] records
+/// the difference.
 ///
 /// The request writes the key `_snapshots/source` of the source, which gives it an identity and a
 /// [series](Snapshot::series). If that fails, the snapshot has the identity that it can read.

@@ -43,7 +43,7 @@ impl Credentials {
 
     /// Rejects requests for all buckets except these.
     ///
-    /// The default is the [buckets of the server](crate::S3Server::bucket), or all if it names none.
+    /// The default is the [buckets of the server](crate::S3Server::bucket), or all if it has none.
     #[must_use]
     pub fn only_buckets(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.buckets = Some(names.into_iter().map(Into::into).collect());

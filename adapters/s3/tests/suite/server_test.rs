@@ -142,7 +142,7 @@ async fn gateway_that_fails_for_odd_paths_refuses_only_such_keys() {
     }
 }
 
-/// On a MinIO with several erasure sets, the pair of the test can be listed although others are not.
+/// On a MinIO with several erasure sets, the pair of the test can be the only one listed.
 #[tokio::test]
 async fn findings_of_an_outdated_test_are_replaced() {
     let server = OddServer::start(State::default()).await;

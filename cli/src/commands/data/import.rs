@@ -181,7 +181,7 @@ impl ImportArgs {
         let permit = COPIES.acquire().await.expect("the semaphore is never closed");
         let size = path.metadata().map_or(0, |file| file.len());
         let is_missing = match listed {
-            // A bucket can limit the size of a conditional put, and one read costs a large file little.
+            // A bucket can limit the size of a conditional put, so the key is read first.
             Listed::Missing => size <= MAX_UNREAD_BYTES,
             Listed::Found(value) if has_etag(path, value.clone()).await => return Ok(Transferred::Unchanged),
             Listed::Found(_) | Listed::Unknown => false,

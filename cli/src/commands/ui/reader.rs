@@ -93,7 +93,7 @@ impl StatusReader {
             Survey::of(&self.sources.stack, READ_TIMEOUT).await;
         let stack = &self.sources.stack;
         let is_single = stack.members().is_empty();
-        // An open file stays readable after it was moved. The survey opens underlying stores itself.
+        // An open file stays readable after a move. The survey opens underlying stores itself.
         let is_file = is_single && (!stack.directories().is_empty() || databases(stack).next().is_some());
         let is_current = !open_may_write && !is_file && stores.findings.is_empty();
         let opened = match (reloaded, self.opened.take().filter(|_| is_current)) {

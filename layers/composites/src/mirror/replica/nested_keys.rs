@@ -1,4 +1,4 @@
-//! Removes the tombstones that block a key in a replica that cannot have both `a` and `a/b`, such as MinIO.
+//! Removes the tombstones that block a key in a replica that cannot have both `a` and `a/b`.
 
 use leasehold_core::{DeleteOptions, Error, Key, Result, safety::Refusal};
 
