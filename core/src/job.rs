@@ -9,7 +9,7 @@ use futures_util::{
 };
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::{Capabilities, Object, Result};
+use crate::{Capabilities, GetOptions, Key, Object, Result, StorageAdapter};
 
 /// The number of keys that a job copies between several stores at the same time.
 pub const MAX_CONCURRENT_KEYS: usize = 32;
@@ -48,7 +48,16 @@ impl Memory {
     /// Take the size from a list, because some stores return the whole value at once. A caller
     /// that has a reservation must not wait for a second one.
     pub async fn reserve(&self, bytes: u64) -> Reservation<'_> {
-        let permit = self.0.acquire_many(bytes.min(MAX_VALUE_BYTES) as u32).await;
+        self.acquire(bytes.min(MAX_VALUE_BYTES)).await
+    }
+
+    /// Works like [`reserve`](Self::reserve) for a value that is in memory in two encodings.
+    pub async fn reserve_twice(&self, bytes: u64) -> Reservation<'_> {
+        self.acquire(2 * bytes.min(MAX_VALUE_BYTES)).await
+    }
+
+    async fn acquire(&self, bytes: u64) -> Reservation<'_> {
+        let permit = self.0.acquire_many(bytes as u32).await;
         Reservation { memory: self, permit: permit.expect("the semaphore is never closed") }
     }
 }
@@ -61,6 +70,15 @@ pub struct Reservation<'a> {
 }
 
 impl Reservation<'_> {
+    /// Reads a value, and lets it [`fit`](Self::fit). Returns `None` if the key does not exist.
+    ///
+    /// # Errors
+    /// The error of `store`.
+    pub async fn get(&mut self, store: &dyn StorageAdapter, key: &Key) -> Result<Option<Object>> {
+        let read = || async { Ok(store.get(key, GetOptions::default()).await?.found()) };
+        self.fit(read().await?, read).await
+    }
+
     /// Grows to the size of the value that was `read`, and returns that value.
     ///
     /// A list has the size after compression. If the value does not fit yet, it is dropped, and

@@ -4,7 +4,11 @@ use std::{future::ready, sync::Arc};
 
 use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt, TryStreamExt};
 pub(crate) use leasehold_core::job::MAX_CONCURRENT_KEYS;
-use leasehold_core::{BoxFuture, BoxStream, Entry, Result, job::Memory, safety::Refusal};
+use leasehold_core::{
+    BoxFuture, BoxStream, Entry, Key, Result,
+    job::{Memory, Reservation},
+    safety::Refusal,
+};
 use parking_lot::Mutex;
 
 /// Calls `visit` for several keys at a time, until the first error of the list or of a call.
@@ -46,14 +50,17 @@ async fn run_visits<'a>(
 }
 
 /// Works like [`visit_all`] for a `copy` that reads each listed value, which must fit into memory.
-pub(crate) async fn copy_all<F: Future<Output = Result<()>> + Send>(
+///
+/// The reservation has the listed size. It must be kept until `copy` ends.
+pub(crate) async fn copy_all<'a, F: Future<Output = Result<()>> + Send>(
+    memory: &'a Memory,
     entries: impl Stream<Item = Result<Entry>> + Send,
-    copy: impl Fn(Entry) -> F + Sync,
+    copy: impl Fn(Key, Reservation<'a>) -> F + Sync,
 ) -> Result<()> {
-    let (memory, copy) = (&Memory::default(), &copy);
+    let copy = &copy;
     let reserved = |entry: Entry| async move {
-        let _memory = memory.reserve(entry.metadata.size).await;
-        copy(entry).await
+        let reservation = memory.reserve(entry.metadata.size).await;
+        copy(entry.key, reservation).await
     };
     visit_all(entries, reserved).await
 }

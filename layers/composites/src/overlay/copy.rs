@@ -20,10 +20,9 @@ impl Overlay {
         key: &Key,
         memory: Option<&mut Reservation<'_>>,
     ) -> Result<Option<u64>> {
-        let read = || async { Ok(self.old.get(key, GetOptions::default()).await?.found()) };
-        let object = match (read().await?, memory) {
-            (object, Some(reservation)) => reservation.fit(object, read).await?,
-            (object, None) => object,
+        let object = match memory {
+            Some(reservation) => reservation.get(&*self.old, key).await?,
+            None => self.old.get(key, GetOptions::default()).await?.found(),
         };
         let Some(mut object) = object else { return Ok(None) };
         // With the attribute of a copy, a tombstone that has lost its own would become a value.

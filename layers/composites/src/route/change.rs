@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use futures_util::stream::{Stream, TryStreamExt};
 use leasehold_core::{
-    Capability, DeleteOptions, Entry, Error, ErrorKind, GetOptions, Key, ListOptions, Precondition, Result,
-    Store,
+    Capability, DeleteOptions, Entry, Error, ErrorKind, Key, ListOptions, Precondition, Result, Store,
+    job::{Memory, Reservation},
     safety::{Evidence, Gate, GateOptions, Identity, InternalFolder, LayerRecord, Membership, Origin},
 };
 use leasehold_formats::log::BLOCKS;
@@ -148,13 +148,14 @@ impl RouteChange {
         }
         let change = self.stores.begin(&self.reserved).await?;
         LayerRecord::copy(&self.stores.old.stores[0], &self.stores.new.stores[0]).await?;
+        let memory = &Memory::default();
         // All copies come first, so that a store that is too small has cost no deletion.
         for (index, store) in self.stores.all.iter().enumerate() {
-            let copy = async |entry: Entry| match self.is_origin_of_original(store, &entry.key).await? {
-                true => store.delete(entry.key).await,
-                false => self.copy(entry.key).await,
+            let copy = async |key, reservation| match self.is_origin_of_original(store, &key).await? {
+                true => store.delete(key).await,
+                false => self.copy(key, reservation).await,
             };
-            copy_all(self.leaving(index), copy).await?;
+            copy_all(memory, self.leaving(index), copy).await?;
         }
         for store in &self.stores.new.stores {
             store.flush().await?;
@@ -163,8 +164,8 @@ impl RouteChange {
             let Some(source) = self.stores.as_old(index) else { continue };
             let decider = &self.stores.new.stores[0];
             let gate = Gate::replace_decider(decider, source, "routes", GateOptions::default()).await?;
-            let delete = |entry: Entry| self.delete(entry.key, &gate);
-            copy_all(self.leaving(index), delete).await?;
+            let delete = async |key, _reservation| self.delete(key, &gate).await;
+            copy_all(memory, self.leaving(index), delete).await?;
             source.flush().await?;
         }
         self.stores.commit(change).await?;
@@ -256,23 +257,28 @@ impl RouteChange {
         )))
     }
 
-    async fn copy(&self, key: Key) -> Result<()> {
-        match self.copy_if(&key, Precondition::Absent).await {
+    async fn copy(&self, key: Key, mut reservation: Reservation<'_>) -> Result<()> {
+        match self.copy_if(&key, Precondition::Absent, &mut reservation).await {
             // A multi-primary key has no conditions.
             Err(error) if error.kind() == ErrorKind::Unsupported(Capability::ConditionalPut) => {
                 if self.is_copied(&key).await? {
                     Ok(())
                 } else {
-                    self.copy_if(&key, Precondition::None).await
+                    self.copy_if(&key, Precondition::None, &mut reservation).await
                 }
             }
             copied => copied,
         }
     }
 
-    async fn copy_if(&self, key: &Key, condition: Precondition) -> Result<()> {
+    async fn copy_if(
+        &self,
+        key: &Key,
+        condition: Precondition,
+        reservation: &mut Reservation<'_>,
+    ) -> Result<()> {
         let (source, target) = self.stores.source_and_target(key);
-        let Some(object) = source.adapter().get(key, GetOptions::default()).await?.found() else {
+        let Some(object) = reservation.get(&**source.adapter(), key).await? else {
             return Ok(());
         };
         // A value that the target already has is compared before the deletion.

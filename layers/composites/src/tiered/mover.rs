@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 
 use leasehold_core::{
-    Attributes, Capability, ErrorKind, GetOptions, GetResult, Key, Metadata, Object, Precondition,
-    PutOptions, Result,
+    Attributes, Capability, ErrorKind, Key, Metadata, Object, Precondition, PutOptions, Result,
+    job::Reservation,
 };
 
 use super::{slot::damaged, stub::Stub, tiers::Tiers};
@@ -19,8 +19,8 @@ impl Tiers {
     /// is too long for the cold store.
     ///
     /// Any number of processes can move the same value. If one is stopped, another one continues.
-    pub(super) async fn move_out(&self, key: &Key) -> Result<Option<Stub>> {
-        let GetResult::Found(object) = self.hot.get(key, GetOptions::default()).await? else {
+    pub(super) async fn move_out(&self, key: &Key, mut reservation: Reservation<'_>) -> Result<Option<Stub>> {
+        let Some(object) = reservation.get(&*self.hot, key).await? else {
             return Ok(None);
         };
         if self.read_stub(&object.metadata)?.is_some() {

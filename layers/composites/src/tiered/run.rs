@@ -181,8 +181,8 @@ impl<'a> TierRun<'a> {
         let mut size = metadata.size;
         if !self.options.is_dry_run {
             self.wait_for_rate(size).await;
-            let _memory = self.memory.reserve(size).await;
-            let Some(stub) = self.tiers.move_out(&key).await? else { return Ok(()) };
+            let reservation = self.memory.reserve(size).await;
+            let Some(stub) = self.tiers.move_out(&key, reservation).await? else { return Ok(()) };
             self.tally.toggle(&key, &stub.name);
             size = stub.size;
         }

@@ -4,6 +4,7 @@
 
 mod check_copies;
 mod geo;
+mod memory;
 mod migration;
 mod mirror;
 mod partitioned;

@@ -57,7 +57,8 @@ impl Rewriter<'_> {
                     Some(_) => origins.push((key, id)),
                     None if is_retirement(&key) && self.keys.fingerprint(id.as_str()).is_none() => {}
                     None => writes.push(async move {
-                        let _memory = memory.reserve(if self.is_dry_run { 0 } else { metadata.size }).await;
+                        let _memory =
+                            memory.reserve_twice(if self.is_dry_run { 0 } else { metadata.size }).await;
                         self.rewrite(key).await
                     }),
                 }

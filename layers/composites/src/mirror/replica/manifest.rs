@@ -11,7 +11,9 @@ use std::future::ready;
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
-    BoxFuture, Entry, GetOptions, Key, ListOptions, Precondition, Prefix, Result, pair_lists,
+    BoxFuture, Entry, Key, ListOptions, Precondition, Prefix, Result,
+    job::{Memory, Reservation},
+    pair_lists,
 };
 use leasehold_formats::{
     KnownKey,
@@ -87,8 +89,8 @@ impl Replica {
         let missing = pair_lists(self.primary.list(options()), self.store.list(options())).try_filter_map(
             |(primary, stored)| ready(Ok(primary.filter(|primary| stored.is_none() && is_content(primary)))),
         );
-        let copy = |Entry { key, .. }| async move {
-            let Some(value) = self.primary.get(&key, GetOptions::default()).await?.found() else {
+        let copy = |key: Key, mut reservation| async move {
+            let Some(value) = Reservation::get(&mut reservation, &*self.primary, &key).await? else {
                 return Ok(());
             };
             let rules = CopyRules { own_write: None, ..rules };
@@ -97,7 +99,7 @@ impl Replica {
                 copied => copied.map(drop),
             }
         };
-        copy_all(missing, copy).await
+        copy_all(&Memory::default(), missing, copy).await
     }
 }
 

@@ -5,7 +5,8 @@ use std::{cmp::Ordering, ops::RangeInclusive, sync::Arc, time::SystemTime};
 
 use futures_util::stream::TryStreamExt;
 use leasehold_core::{
-    Entry, ErrorKind, GetOptions, Key, ListOptions, Precondition, Result,
+    Entry, ErrorKind, Key, ListOptions, Precondition, Result,
+    job::{Memory, Reservation},
     safety::{InternalFolder, SNAPSHOT_HISTORY},
 };
 use leasehold_formats::log::LOGS;
@@ -192,8 +193,9 @@ impl Sources {
         accepts_ambiguous: bool,
         stats: &Mutex<RestoreStats>,
     ) -> Result<()> {
+        let memory = &Memory::default();
         for (index, replica) in self.0.iter().enumerate() {
-            let restore = |Entry { key, .. }| async move {
+            let restore = |key: Key, mut reservation| async move {
                 let Some((source, is_ambiguous)) = self.source(index, &key).await? else { return Ok(()) };
                 if is_ambiguous {
                     tracing::warn!(%key, "the replicas have different contents for one write");
@@ -202,7 +204,7 @@ impl Sources {
                         return Ok(());
                     }
                 }
-                match restore_value(source, &key).await {
+                match restore_value(source, &key, &mut reservation).await {
                     Ok(()) => {
                         let is_unreadable = match source.scope.above.as_ref().filter(|_| is_data(&key)) {
                             Some(above) => {
@@ -222,7 +224,7 @@ impl Sources {
                 }
                 Ok(())
             };
-            copy_all(replica.stored_entries(), restore).await?;
+            copy_all(memory, replica.stored_entries(), restore).await?;
         }
         Ok(())
     }
@@ -234,10 +236,11 @@ impl Sources {
 
     /// Returns the first key that was written or deleted in the primary after its restore.
     pub(crate) async fn first_change(&self) -> Result<Option<Key>> {
-        let (first, changed) = (&self.0[0], Mutex::new(None::<Key>));
-        let compare = |Entry { key, .. }| {
+        let (first, changed, memory) = (&self.0[0], Mutex::new(None::<Key>), &Memory::default());
+        let compare = |key: Key, reservation| {
             let changed = &changed;
             async move {
+                let _reservation = reservation;
                 if first.scope.contains(&key) && is_data(&key) && self.differs(&key).await? {
                     let mut changed = changed.lock();
                     *changed = changed.take().into_iter().chain([key]).min();
@@ -245,12 +248,12 @@ impl Sources {
                 Ok(())
             }
         };
-        copy_all(first.primary.list(ListOptions::default()), compare).await?;
+        copy_all(memory, first.primary.list(ListOptions::default()), compare).await?;
         for replica in &self.0 {
             let deleted = replica.stored_entries().try_filter_map(|entry| async move {
                 Ok(first.primary.head(&entry.key).await?.is_none().then_some(entry))
             });
-            copy_all(deleted, compare).await?;
+            copy_all(memory, deleted, compare).await?;
         }
         Ok(changed.into_inner())
     }
@@ -347,8 +350,8 @@ async fn candidate<'a>(replica: &'a Replica, key: &Key) -> Result<Option<Candida
     Ok(Some(Candidate { replica, stored, size, time: time.map(|time| time..=time).or(read_time) }))
 }
 
-async fn restore_value(replica: &Replica, key: &Key) -> Result<()> {
-    let Some(mut object) = replica.store.get(key, GetOptions::default()).await?.found() else {
+async fn restore_value(replica: &Replica, key: &Key, reservation: &mut Reservation<'_>) -> Result<()> {
+    let Some(mut object) = reservation.get(&*replica.store, key).await? else {
         return Ok(());
     };
     replica.attributes.remove_from(&mut object.metadata.attributes);

@@ -7,6 +7,7 @@ use futures_util::{
 use leasehold_core::{
     BoxStream, DeleteOptions, Entry, Error, ErrorKind, Key, ListOptions, Precondition, Prefix, PutOptions,
     Result, Store, Version,
+    job::Reservation,
     safety::{Phase, Role},
 };
 
@@ -47,7 +48,10 @@ impl Run<'_> {
         let before = self.fingerprint(old).await?;
         let forget = async |entry: Entry| self.forget_if_deleted(old, &entry.key).await;
         visit_all(self.entries(&tiered.hot)?, forget).await?;
-        copy_all(self.entries(old)?, async |entry| self.copy(old, &entry.key).await).await?;
+        copy_all(self.memory, self.entries(old)?, async |key, reservation| {
+            self.copy(old, &key, reservation).await
+        })
+        .await?;
         self.check_stubs().await?;
         if self.fingerprint(old).await? != before {
             let message =
@@ -88,8 +92,8 @@ impl Run<'_> {
         }
     }
 
-    async fn copy(&self, old: &Store, key: &Key) -> Result<()> {
-        let Some(object) = old.adapter().get(key, Default::default()).await?.found() else { return Ok(()) };
+    async fn copy(&self, old: &Store, key: &Key, mut reservation: Reservation<'_>) -> Result<()> {
+        let Some(object) = reservation.get(&**old.adapter(), key).await? else { return Ok(()) };
         let mut attributes = object.metadata.attributes.clone();
         if let Some(stub) = self.tiers.read_stub(&object.metadata)? {
             // The new store could give the old version to a later value of the key.
