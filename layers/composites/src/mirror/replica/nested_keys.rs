@@ -1,6 +1,9 @@
 //! Removes the tombstones that block a key in a replica that cannot have both `a` and `a/b`.
 
-use leasehold_core::{DeleteOptions, Error, Key, Result, safety::Refusal};
+use leasehold_core::{
+    Capability, DeleteOptions, Error, Key, Result,
+    safety::{Evidence, Refusal},
+};
 
 use super::{CopyRules, Replica, Stored};
 
@@ -11,16 +14,27 @@ pub(super) fn is_unfit(error: &Error) -> bool {
 impl Replica {
     /// Deletes the tombstones whose keys are folders of `key`. Returns `refusal` if there is none.
     ///
-    /// If writes wait for only some replicas, a recovery needs each tombstone, so they stay.
+    /// If writes wait for only some replicas, a recovery needs each tombstone, so they stay. They
+    /// also stay in a contested replica.
     pub(super) async fn unblock(&self, key: &Key, rules: CopyRules<'_>, refusal: Error) -> Result<()> {
         let mut is_removed = false;
         let folders = key.match_indices('/').filter_map(|(end, _)| Key::new(&key[..end]).ok());
-        for folder in Vec::from_iter(folders.filter(|_| self.scope.peers.is_empty())) {
+        let may_remove = self.scope.peers.is_empty() && !rules.gate.is_contested();
+        for folder in Vec::from_iter(folders.filter(|_| may_remove)) {
             if let Some(stored) = self.store.head(&folder).await?
-                && matches!(self.read_stored(stored)?, Stored::Tombstone(_))
+                && matches!(self.read_stored(stored.clone())?, Stored::Tombstone(_))
                 && self.primary.head(&folder).await?.is_none()
             {
-                self.store.delete(&folder, DeleteOptions::default()).await?;
+                let options = match self.store.capabilities().supports(Capability::ConditionalDelete) {
+                    true => DeleteOptions::matching(stored.version),
+                    false => DeleteOptions::default(),
+                };
+                match rules.gate.delete(&folder, options, Evidence::NoValue).await {
+                    Err(error) if !error.is_lost_race() => return Err(error),
+                    // Without a condition, the delete can have met the copy of a new value.
+                    _ if self.primary.head(&folder).await?.is_some() => self.add_due(&folder, None),
+                    _ => {}
+                }
                 is_removed = true;
             }
         }
