@@ -5,10 +5,11 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
+use futures_util::StreamExt;
 use leasehold_core::{
     BatchOptions, Body, BoxStream, Capabilities, ChangeStream, DeleteOptions, Entry, Error, GetOptions,
-    GetResult, Key, ListOptions, Metadata, Operation, Outcome, PutOptions, Result, StorageAdapter, Version,
-    WatchScope, async_trait, transfer::Link,
+    GetResult, Key, ListOptions, Metadata, Operation, Outcome, PutOptions, Result, StorageAdapter,
+    UploadProgress, Version, WatchScope, async_trait, transfer::Link,
 };
 use tokio::{sync::Semaphore, task::JoinSet};
 use tonic::Status;
@@ -78,6 +79,10 @@ impl StorageAdapter for Remote {
         let target = PutTarget::new(key, &options);
         let size = body.size();
         let start = |id| PutStart { id: Some(id), target: Some(target.clone()), size };
+        let report = || {
+            let progress = options.progress.clone();
+            move |_: &PutRequest| progress.iter().for_each(UploadProgress::report)
+        };
         let response = match body.try_into_bytes() {
             Ok(content) if content.len() <= MAX_CONTENT_BYTES => {
                 let request =
@@ -85,14 +90,18 @@ impl StorageAdapter for Remote {
                 self.0.client.write_message(request).await
             }
             Ok(content) => {
-                let requests = |id| value::split_into_messages(start(id), content.clone());
+                let requests = |id| value::split_into_messages(start(id), content.clone()).inspect(report());
                 self.0.client.upload(|calls, id| Some(calls.requests(requests(id)))).await
             }
             Err(body) => {
                 let mut chunks = Some(body.into_stream());
                 let failure = value::StreamFailure::default();
-                let mut requests =
-                    |id| Some(value::convert_to_messages(start(id), chunks.take()?, failure.clone()));
+                let mut requests = |id| {
+                    Some(
+                        value::convert_to_messages(start(id), chunks.take()?, failure.clone())
+                            .inspect(report()),
+                    )
+                };
                 let response = self.0.client.upload(|calls, id| Some(calls.requests(requests(id)?))).await;
                 response.map_err(|error| failure.cause_of(error))
             }

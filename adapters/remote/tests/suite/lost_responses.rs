@@ -46,6 +46,18 @@ async fn large_value_that_is_cut_off_is_sent_again() {
 }
 
 #[tokio::test]
+async fn large_put_reports_the_progress_of_its_upload() {
+    let (relayed, value) = (start().await, Bytes::from(vec![7; 4 << 20]));
+    for body in [value.clone().into(), Body::from_stream(stream::iter([Ok(value)]).boxed(), None)] {
+        let (sender, reports) = std::sync::mpsc::channel();
+        let mut options = leasehold_core::PutOptions::default();
+        options.progress = Some(leasehold_core::UploadProgress::new(move || _ = sender.send(())));
+        relayed.store.adapter().put(&leasehold_core::Key::new("k").unwrap(), body, options).await.unwrap();
+        assert!(reports.try_iter().count() >= 4);
+    }
+}
+
+#[tokio::test]
 async fn stream_that_is_cut_off_writes_nothing() {
     let relayed = start().await;
     relayed.relay.script("the middle", [Cut::LoseRequest]);
