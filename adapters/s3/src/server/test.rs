@@ -69,9 +69,14 @@ pub(super) async fn keys(client: &S3Client, folder: &str) -> Result<Keys> {
     // Without the permission to list, the test must not leave new keys each time.
     let (_, is_minio) = try_join(first_page(client, &folder, None, 1), is_minio(client, &folder)).await?;
     put(client, &parent.0, parent.1.into()).await?;
+    let nested = &child.0;
     let odd =
         Spelling::ALL.map(example).into_iter().chain([child.clone()]).map(|(key, content)| async move {
             match send(client, &key, content.into(), None).await? {
+                // No gateway objects to this path, so a lost connection is an outage.
+                Err(error) if key == *nested && !matches!(error, SendError::Rejected(_)) => {
+                    Err(client.to_error(error))
+                }
                 Err(error) if !can_be_refusal(&error) => Err(client.to_error(error)),
                 // The list shows what is missing.
                 _ => Ok(()),
