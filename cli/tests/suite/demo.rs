@@ -144,7 +144,7 @@ fn demo_reports_skipped_files() {
     let outcome = run(&mut leasehold(demo(root.path(), &[])));
     let printed = outcome.stderr.clone();
     let report = verified(outcome);
-    assert!(printed.contains("1 symbolic links"), "{printed}");
+    assert!(printed.contains("1 symbolic links") && printed.contains("namespace "), "{printed}");
     assert!(printed.contains("--all includes them"), "{printed}");
     assert_eq!(printed.contains("1 unreadable files"), !readable, "{printed}");
     let (files, skipped) = if readable { (7, 2) } else { (6, 3) };

@@ -21,6 +21,7 @@ use leasehold::{
         shards::{LeaseCoordinator, ShardCoordinator, ShardEvent},
     },
 };
+use leasehold_testkit::minio::{ACCESS_KEY_ID, BUCKET, Minio, SECRET_ACCESS_KEY};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -263,6 +264,36 @@ fn ui_in_browser_is_green_only_for_a_healthy_store() {
     browser.wait_for_text("No problems found");
     fs::rename(store.path(), store.path().with_extension("away")).unwrap();
     browser.wait_for_text("The store cannot be read");
+}
+
+#[test]
+fn ui_with_a_long_interval_gives_a_new_page_the_present_state() {
+    let store = TestStore::new();
+    store.run(["put", "key", "value"]).expect(0);
+    let ui = Ui::start(store.command(["ui", "--interval", "10m"]));
+    ui.wait_for(&[HEALTHY]);
+    fs::remove_dir_all(store.path()).unwrap();
+    ui.wait_for(&["The store cannot be read"]);
+}
+
+#[test]
+fn ui_in_browser_names_a_forgotten_prefix_of_a_bucket() {
+    let Some(server) = tokio::runtime::Runtime::new().unwrap().block_on(Minio::start()) else { return };
+    let Some(mut browser) = Browser::start() else { return };
+    let command = |prefix: &str, line: &str| {
+        let url = format!("s3://{BUCKET}/{prefix}?region=us-east-1&endpoint=http://{}", server.address());
+        let mut command = leasehold(["--store", &url].into_iter().chain(line.split(' ')));
+        command.envs([("AWS_ACCESS_KEY_ID", ACCESS_KEY_ID), ("AWS_SECRET_ACCESS_KEY", SECRET_ACCESS_KEY)]);
+        command
+    };
+    for line in ["init", "log create orders", "lock shard-1 -- true"] {
+        run(&mut command("app/shop", line)).expect(0);
+    }
+    for (prefix, text) in [("app", "logs of “shop” are not shown"), ("app/shop", "No problems found")] {
+        let ui = Ui::start(command(prefix, "ui"));
+        browser.call("Page.navigate", json!({"url": format!("http://{}/", ui.address)}));
+        browser.wait_for_text(text);
+    }
 }
 
 #[test]

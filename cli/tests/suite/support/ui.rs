@@ -20,10 +20,12 @@ pub(crate) struct Ui {
 
 impl Ui {
     pub(crate) fn start(mut command: Command) -> Self {
-        command.args(["--interval", "1s", "--json"]);
-        if !command.get_args().any(|argument| argument == "--listen") {
-            command.args(["--listen", "127.0.0.1:0"]);
+        for (flag, default) in [("--interval", "1s"), ("--listen", "127.0.0.1:0")] {
+            if !command.get_args().any(|argument| argument == flag) {
+                command.args([flag, default]);
+            }
         }
+        command.arg("--json");
         let process = Running::start(command);
         let line: Value = serde_json::from_str(&process.next_line()).unwrap();
         Self { address: line["address"].as_str().unwrap().to_owned(), process }
