@@ -12,9 +12,9 @@ use crate::{
 };
 
 /// The time between two greetings.
-const INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
 /// The time limit for a greeting.
-const TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Group {
     /// Asks `peers`, and the processes at the addresses of all members, whether this one can start.

@@ -2,20 +2,20 @@
 //!
 //! That happens after `init` on several hosts. Clients would use these clusters as one store.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use futures_util::future::join_all;
 use leasehold_core::{Error, ErrorKind, Json, Result};
 use serde::{Deserialize, Serialize};
 
-use crate::{group::Group, messages::Greeting};
+use crate::{
+    greetings::{INTERVAL, TIMEOUT},
+    group::Group,
+    messages::Greeting,
+};
 
 /// The file with the [`Rival`]. Without it, the member would serve clients while that peer is down.
 const KEY: &str = "rival";
-/// The time between two greetings.
-const INTERVAL: Duration = Duration::from_secs(1);
-/// The time limit for a greeting.
-const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A peer that has responded for another cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -119,20 +119,6 @@ impl Log {
         Ok(LogStatus { retention: settings.retention, partitions, groups })
     }
 
-    /// Returns the time at which the oldest message of `status` was appended, by its writer's
-    /// clock.
-    ///
-    /// Returns `None` if the log is empty, or if the message cannot be read.
-    ///
-    /// # Cost
-    /// About five requests for each partition with messages.
-    pub async fn oldest_message(&self, status: &LogStatus) -> Result<Option<SystemTime>> {
-        let first = status.partitions.iter().map(|it| (it.messages() > 0).then_some(it.first));
-        let times = stream::iter(first.collect::<Vec<_>>()).map(|position| self.waiting_since(position));
-        let times: Vec<_> = times.buffered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
-        Ok(times.into_iter().flatten().min())
-    }
-
     async fn group_status(
         &self,
         name: String,
