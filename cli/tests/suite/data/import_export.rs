@@ -300,6 +300,16 @@ fn each_spelling_of_an_existing_path_excludes_only_that_path() {
 }
 
 #[test]
+fn existing_path_does_not_narrow_a_pattern() {
+    let workspace = Workspace::new(
+        "$LH init data; mkdir -p in/a in/b/log; touch in/a/.env in/b/.env 'in/*.pem' in/b/k.pem in/b/log/1 in/kept",
+    );
+    let import = "cd in/a; $LH --store ../../data import .. --exclude .env --exclude '*.pem' --exclude log";
+    assert_eq!(workspace.run(&format!("{import} --exclude b/log/1")).expect(0).stderr, "");
+    assert_eq!(workspace.run("$LH --store data ls").expect(0).stdout, "kept\n");
+}
+
+#[test]
 fn export_of_a_prefix_without_keys_fails() {
     let workspace =
         Workspace::new("$LH init data; $LH --store data export empty; $LH --store data put a/1 1");

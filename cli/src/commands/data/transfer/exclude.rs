@@ -44,13 +44,19 @@ impl Exclude {
             let path = resolve(path.parent()?).join(path.file_name()?);
             pattern(&format!("/{}", escaped(path.strip_prefix(resolve(directory)).ok()?.to_str()?))).ok()
         };
-        if exists(&directory.join(self.text.trim_start_matches('/'))) {
-            if let Ok(path) = pattern(&escaped(&self.text)) {
-                self.patterns = Ok(vec![path]);
-            }
-        } else if let Some(path) = completed() {
-            self.patterns = Ok(vec![path]);
+        let path = match exists(&directory.join(self.text.trim_start_matches('/'))) {
+            true => pattern(&escaped(&self.text)).ok(),
+            false => completed(),
+        };
+        // As a pattern, `app/[id]` would match `app/d`. But a file `*.pem` must not disable `*.pem`.
+        let is_only_path = self.text.contains(['[', '{']) && !self.text.contains(['*', '?']);
+        match (&mut self.patterns, path) {
+            (Ok(patterns), Some(path)) if !is_only_path => patterns.push(path),
+            (patterns, Some(path)) => *patterns = Ok(vec![path]),
+            (_, None) => return,
         }
+        // Another pattern can exclude the directory that has the path.
+        self.has_matched.store(true, Ordering::Relaxed);
     }
 
     /// Returns an error if the text is neither a pattern nor a path.
