@@ -4,7 +4,7 @@
 //! [`MAX_CONCURRENT_KEYS`] or [`max_keys`] keys, and reserves [`Memory`] before it reads a value.
 
 use futures_util::{
-    future::join_all,
+    future::{join_all, select_all},
     stream::{self, Stream, StreamExt},
 };
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -14,8 +14,11 @@ use crate::{Capabilities, GetOptions, Key, Object, Result, StorageAdapter};
 /// The number of keys that a job copies between several stores at the same time.
 pub const MAX_CONCURRENT_KEYS: usize = 32;
 
-/// The memory for the values of one job, in bytes.
-const MAX_BYTES: usize = 128 << 20;
+/// The memory of a job that only small values can use, in bytes. They need not wait for a long upload.
+const SMALL_BYTES: usize = 16 << 20;
+
+/// The size of the largest value that counts as small, in bytes.
+const MAX_SMALL_VALUE_BYTES: u64 = 4 << 20;
 
 /// The most that one value reserves, in bytes. A transfer in parts holds no more than this.
 ///
@@ -23,7 +26,7 @@ const MAX_BYTES: usize = 128 << 20;
 const MAX_VALUE_BYTES: u64 = 56 << 20;
 
 /// The bytes by which a value can exceed its reservation. So small values never wait twice.
-const MAX_UNRESERVED_BYTES: u32 = 256 << 10;
+const MAX_UNRESERVED_BYTES: u64 = 256 << 10;
 
 /// Returns the number of keys of one store on which a job works at the same time.
 ///
@@ -34,11 +37,14 @@ pub const fn max_keys(capabilities: &Capabilities) -> usize {
 
 /// The memory for the values of one job: 128 MiB, or two large values.
 #[derive(Debug)]
-pub struct Memory(Semaphore);
+pub struct Memory {
+    any: Semaphore,
+    small: Semaphore,
+}
 
 impl Default for Memory {
     fn default() -> Self {
-        Self(Semaphore::new(MAX_BYTES))
+        Self { any: Semaphore::new(2 * MAX_VALUE_BYTES as usize), small: Semaphore::new(SMALL_BYTES) }
     }
 }
 
@@ -57,8 +63,13 @@ impl Memory {
     }
 
     async fn acquire(&self, bytes: u64) -> Reservation<'_> {
-        let permit = self.0.acquire_many(bytes as u32).await;
+        let (permit, ..) =
+            select_all(self.pools(bytes).map(|pool| Box::pin(pool.acquire_many(bytes as u32)))).await;
         Reservation { memory: self, permit: permit.expect("the semaphore is never closed") }
+    }
+
+    fn pools(&self, bytes: u64) -> impl Iterator<Item = &Semaphore> {
+        [&self.any].into_iter().chain((bytes <= MAX_SMALL_VALUE_BYTES).then_some(&self.small))
     }
 }
 
@@ -92,17 +103,22 @@ impl Reservation<'_> {
         again: impl Fn() -> F,
     ) -> Result<Option<Object>> {
         while let Some(size) = read.as_ref().map(|it| it.metadata.size).filter(|size| !self.try_grow(*size)) {
-            drop((read, self.permit.split(self.permit.num_permits())));
+            drop(read);
             *self = self.memory.reserve(size).await;
             read = Box::pin(again()).await?;
         }
         Ok(read)
     }
 
+    /// Exchanges the reservation for one of `size`. If that does not fit, nothing stays reserved.
     fn try_grow(&mut self, size: u64) -> bool {
-        let missing = (size.min(MAX_VALUE_BYTES) as u32).saturating_sub(self.permit.num_permits() as u32);
-        missing <= MAX_UNRESERVED_BYTES
-            || self.memory.0.try_acquire_many(missing).map(|more| self.permit.merge(more)).is_ok()
+        let (size, reserved) = (size.min(MAX_VALUE_BYTES), self.permit.num_permits());
+        if size <= reserved as u64 + MAX_UNRESERVED_BYTES {
+            return true;
+        }
+        drop(self.permit.split(reserved));
+        let permit = self.memory.pools(size).find_map(|pool| pool.try_acquire_many(size as u32).ok());
+        permit.map(|permit| self.permit = permit).is_some()
     }
 }
 
@@ -150,9 +166,10 @@ mod tests {
         let memory = Memory::default();
         let try_reserve = |bytes| memory.reserve(bytes).now_or_never();
         let large = [u64::MAX, 100 << 20].map(|bytes| try_reserve(bytes).unwrap());
-        let _small = [128 << 10; MAX_CONCURRENT_KEYS].map(|bytes| try_reserve(bytes).unwrap());
-        assert!(try_reserve(100 << 20).is_none());
+        let mut third = std::pin::pin!(memory.reserve(100 << 20));
+        assert!(third.as_mut().now_or_never().is_none());
+        let _small = [512 << 10; MAX_CONCURRENT_KEYS].map(|bytes| try_reserve(bytes).unwrap());
         drop(large);
-        assert!(try_reserve(100 << 20).is_some());
+        assert!(third.now_or_never().is_some());
     }
 }

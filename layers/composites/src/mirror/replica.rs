@@ -232,6 +232,17 @@ impl Replica {
     /// # Errors
     /// Those of [`copy_with`](Self::copy_with), and the refusal of the deletion guard.
     pub(crate) async fn copy_key(&self, key: &Key, own_write: Option<OwnWrite>) -> Result<()> {
+        self.copy_key_for(false, key, own_write).await
+    }
+
+    /// Works like [`copy_key`](Self::copy_key). If the writer `is_waiting` until the end, it bounds
+    /// the memory itself, and must not wait behind the uploads of other keys.
+    pub(crate) async fn copy_key_for(
+        &self,
+        is_waiting: bool,
+        key: &Key,
+        own_write: Option<OwnWrite>,
+    ) -> Result<()> {
         let last_write = self.due.last_write();
         let gate = self.gate.get(&self.link).map(|gate| (gate, self.due.start_copy(key) != last_write));
         // This saves the first write of a process a round trip.
@@ -246,7 +257,7 @@ impl Replica {
             is_repair: false,
             replaces_foreign: false,
             read_at: None,
-            memory: Some((&self.memory, 0)),
+            memory: (!is_waiting).then_some((&self.memory, 0)),
             own_folders: None,
         };
         self.copy_with(key, stored, rules).await?;
@@ -334,7 +345,8 @@ impl Replica {
                 Err(error) if error.is_lost_race() => conflicts += 1,
                 // The replica would refuse a late copy of the value, too.
                 Err(error) if is_unfit(&error) && read.is_none() && is_absent => return Ok(so_far),
-                Err(error) if is_unfit(&error) => Box::pin(self.unblock(key, rules, error)).await?,
+                Err(error) if is_unfit(&error) && Box::pin(self.unblock(key, rules)).await? => {}
+                Err(error) if is_unfit(&error) => return Err(self.warn_of_rejection(key, rules, error)),
                 Err(_) if self.has_changed_while_waiting(key, read.as_ref()).await => {}
                 Ok(Copied::PrimaryIsOlder) => return Ok(Copied::PrimaryIsOlder),
                 // Others may have copied a newer value, and then one that equals the first one. It

@@ -182,7 +182,11 @@ impl RunningSync<'_> {
 
     /// Brings one key up to date, and counts the result. Adds its fingerprint to `equal`.
     async fn visit(&self, pair: Pair, equal: &Mutex<Vec<u64>>) -> Result<()> {
-        let result = self.compare(&pair).await;
+        let mut result = self.compare(&pair).await;
+        // The replica has the key, but has not listed it. A tombstone of its folder can hide it.
+        if pair.stored.is_none() && matches!(result, Ok((Copied::Unchanged, _))) {
+            result = Box::pin(self.replica.unblock(&pair.key, self.rules)).await.and(result);
+        }
         let mut stats = self.stats.lock();
         stats.compared += 1;
         match result {

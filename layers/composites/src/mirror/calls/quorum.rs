@@ -17,9 +17,10 @@ pub(crate) async fn copy_to_quorum<'a>(
     key: &Key,
     own_write: impl Fn(&Replica) -> Option<OwnWrite>,
 ) -> Result<(), (&'a Replica, Error)> {
+    let waits_for_all = quorum == tasks.len();
     let start = |task: &'a ReplicationTask| {
         let (replica, key, write) = (task.replica.clone(), key.clone(), own_write(&task.replica));
-        (task, async move { replica.copy_key(&key, write).await }.boxed())
+        (task, async move { replica.copy_key_for(waits_for_all, &key, write).await }.boxed())
     };
     let (mut running, mut missing) = (Vec::from_iter(tasks.iter().map(start)), quorum);
     while missing > 0 {

@@ -12,15 +12,16 @@ pub(super) fn is_unfit(error: &Error) -> bool {
 }
 
 impl Replica {
-    /// Deletes the tombstones whose keys are folders of `key`. Returns `refusal` if there is none.
+    /// Deletes the tombstones whose keys are folders of `key`. Returns `false` if there is none.
     ///
     /// If writes wait for only some replicas, a recovery needs each tombstone, so they stay. They
     /// also stay in a contested replica.
-    pub(super) async fn unblock(&self, key: &Key, rules: CopyRules<'_>, refusal: Error) -> Result<()> {
+    pub(crate) async fn unblock(&self, key: &Key, rules: CopyRules<'_>) -> Result<bool> {
         let mut is_removed = false;
         let folders = key.match_indices('/').filter_map(|(end, _)| Key::new(&key[..end]).ok());
         let may_remove = self.scope.peers.is_empty() && !rules.gate.is_contested();
-        for folder in Vec::from_iter(folders.filter(|_| may_remove)) {
+        let mut folders = Vec::from_iter(folders.filter(|_| may_remove));
+        while let Some(folder) = folders.pop() {
             if let Some(stored) = self.store.head(&folder).await?
                 && matches!(self.read_stored(stored.clone())?, Stored::Tombstone(_))
                 && self.primary.head(&folder).await?.is_none()
@@ -33,11 +34,13 @@ impl Replica {
                     Err(error) if !error.is_lost_race() => return Err(error),
                     // Without a condition, the delete can have met the copy of a new value.
                     _ if self.primary.head(&folder).await?.is_some() => self.add_due(&folder, None),
-                    _ => {}
+                    // A sync rewrites each tombstone that it finds.
+                    Err(_) => folders.push(folder),
+                    Ok(()) => {}
                 }
                 is_removed = true;
             }
         }
-        if is_removed { Ok(()) } else { Err(self.warn_of_rejection(key, rules, refusal)) }
+        Ok(is_removed)
     }
 }

@@ -377,3 +377,43 @@ async fn slow_replica_receives_two_large_values_at_a_time() {
     mirror.store().flush().await.unwrap();
     assert_eq!(replica.list("large/").await.unwrap().len(), 3);
 }
+
+#[tokio::test(start_paused = true)]
+async fn awaited_copy_does_not_wait_behind_large_ones() {
+    let (replica, value) = (slow(&bucket(), SECOND), Bytes::from(vec![0; 50 << 20]));
+    let mirror = mirror(&memory(), &[&replica]).wait_for_copies().open().await.unwrap();
+    mirror.store().put("first", "opens the guard").await.unwrap();
+    let put = |key| time(mirror.store().put(key, value.clone()).into_future());
+    assert_eq!(join_all(["a", "b", "c"].map(put)).await, [2 * SECOND; 3]);
+}
+
+/// A replica that lists no key below `t/` while it has the key `t`.
+#[derive(Debug)]
+struct Hiding(Store);
+
+#[async_trait]
+impl Hooks for Hiding {
+    fn inner(&self) -> &dyn StorageAdapter {
+        &**self.0.adapter()
+    }
+
+    fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
+        let hides = self.0.head("t").now_or_never().unwrap().unwrap().is_some();
+        let is_listed = move |entry: &Result<Entry>| !hides || !entry.as_ref().unwrap().key.starts_with("t/");
+        self.inner().list(options).filter(move |entry| std::future::ready(is_listed(entry))).boxed()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn sync_removes_a_tombstone_that_hides_copies() {
+    let replica = Store::new(Hooked(Hiding(memory())));
+    let mirror = open(&memory(), &replica).await;
+    for key in ["t", "t/1"] {
+        mirror.store().put(key, "v").await.unwrap();
+    }
+    mirror.store().delete("t").await.unwrap();
+    mirror.store().flush().await.unwrap();
+    assert!(replica.list("t/").await.unwrap().is_empty());
+    mirror.run().await.unwrap();
+    assert_eq!(replica.list("t/").await.unwrap().len(), 1);
+}
