@@ -114,15 +114,14 @@ pub use leasehold_core::{
     Attributes, Backoff, BatchOptions, Body, BoxFuture, BoxStream, ByteRange, Bytes, Capabilities,
     Capability, Change, ChangeStream, Clock, ConditionalGet, Delete, DeleteOptions, DelimitedList, Entry,
     Environment, Error, ErrorKind, Get, GetOptions, GetResult, IntoBody, IntoKey, Json, Key, KeyPattern,
-    Layer, Limits, List, ListItem, ListOptions, MAX_KEY_BYTES, Metadata, Middleware, Namespace, Object,
-    OmittedNames, Operation, Outcome, Precondition, Prefix, ProcessStatus, Put, PutOptions, Random, Result,
-    StorageAdapter, Store, SystemClock, SystemRandom, Transaction, Value, Version, WatchScope, async_trait,
-    trim_counter,
+    Layer, Level, Limits, List, ListItem, ListOptions, MAX_KEY_BYTES, MemberStore, Metadata, Middleware,
+    Namespace, Object, OmittedNames, Operation, Outcome, Precondition, Prefix, ProcessStatus, Put,
+    PutOptions, Random, Result, StorageAdapter, Store, SystemClock, SystemRandom, Transaction, Value,
+    Version, WatchScope, async_trait, trim_counter,
 };
 #[cfg(feature = "stack")]
 pub use leasehold_stack::{
-    CopiedStores, Level, MemberStore, OldKeyUse, OpenStack, RekeyReport, Stack, Upgrade, UpgradeEvent,
-    UpgradeReport, upgrade,
+    CopiedStores, OldKeyUse, OpenStack, RekeyReport, Stack, Upgrade, UpgradeEvent, UpgradeReport, upgrade,
 };
 pub use leasehold_stack::{create, open, open_existing};
 

@@ -3,6 +3,7 @@
 use clap::Args;
 use leasehold::{Stack, Store};
 use leasehold_operations::stores::open;
+use leasehold_stack::{Frames, checking_frames};
 
 use crate::{exit::CliError, operation::context};
 
@@ -39,8 +40,10 @@ pub(crate) async fn open_or_create(url: &str) -> Result<Store, CliError> {
 
 /// Opens an existing store for a server. Its clients receive stubs and tombstones as they are
 /// stored, because they can be the processes that combine it with other stores.
-pub(crate) async fn open_to_serve(url: &str) -> Result<Store, CliError> {
-    Ok(context().register(leasehold_stack::open_to_serve(&Stack::from_url(url)?).await?).store)
+pub(crate) async fn open_to_serve(url: &str, frames: Frames) -> Result<Store, CliError> {
+    Ok(context()
+        .register(leasehold_stack::open_to_serve(&checking_frames(Stack::from_url(url)?, frames)).await?)
+        .store)
 }
 
 /// Opens an existing store that other processes can open too.

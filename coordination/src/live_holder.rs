@@ -135,8 +135,8 @@ mod tests {
             recent: Vec::new(),
             written_ms: Some(0),
         };
-        store.put("_locks/a", record.encode()).await.unwrap();
-        store.put("_locks/other", "not a record").await.unwrap();
+        store.put(leasehold_core::Key::new("_locks/a").unwrap(), record.encode()).await.unwrap();
+        store.put(leasehold_core::Key::new("_locks/other").unwrap(), "not a record").await.unwrap();
         assert_eq!(live_holder(&store).await.unwrap(), None);
     }
 }

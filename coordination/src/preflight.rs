@@ -22,7 +22,7 @@ use self::races::{put, put_once, violation};
 use crate::call::{CALL_WITHIN, read_with_timeout, retry_transient, write_with_timeout};
 
 /// The key of the saved result. Another test, or another format of the result, needs another name.
-const RESULT_KEY: &str = "_locks/.preflight/result-1";
+const RESULT_KEY: &str = leasehold_formats::locks::TEST_RESULT;
 
 /// The key of an empty value. In a clone of the store, it has another version.
 const MARKER_KEY: &str = "_locks/.preflight/marker";

@@ -9,6 +9,8 @@ use std::{
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
+use leasehold_formats::{InternalFolder, Record, record::Name};
+
 use crate::{Error, MAX_KEY_BYTES, MAX_STORED_KEY_BYTES, Result, inline_str::InlineStr};
 
 /// The key of a value, such as `users/42`.
@@ -102,6 +104,15 @@ impl Key {
         self.as_str().split('/')
     }
 
+    /// Returns `true` if the key is in a folder in which Leasehold keeps its records.
+    ///
+    /// These are `_cluster/`, `_conformance/`, `_leasehold/`, `_locks/`, `_object_store/`, `_s3/`,
+    /// `_shards/` and `_snapshots/`, in any namespace. A layer that limits or audits the values of
+    /// a program should pass such keys on, so that it cannot stop a lease.
+    pub fn is_internal(&self) -> bool {
+        InternalFolder::of(self).is_some()
+    }
+
     /// Returns `true` if no segment is empty, `.` or `..`.
     ///
     /// Stores without [`AllKeys`](crate::Capability::AllKeys) accept only such keys.
@@ -190,6 +201,19 @@ pub trait IntoKey {
     /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) with the violated rule if it is not
     /// a valid key.
     fn into_key(self) -> Result<Key>;
+
+    /// Converts the value into the key of a write.
+    ///
+    /// # Errors
+    /// The errors of [`into_key`](Self::into_key). Text is also refused in a folder that
+    /// [Leasehold reserves](Key::is_internal), such as `vm/_snapshots/1`, because lists would omit
+    /// the value. A [`Key`] is accepted there, so that a program can copy all listed keys.
+    fn into_written_key(self) -> Result<Key>
+    where
+        Self: Sized,
+    {
+        self.into_key()
+    }
 }
 
 impl IntoKey for Key {
@@ -211,8 +235,23 @@ macro_rules! parse_into_key {
                 let text: &str = self.as_ref();
                 Key::new(text)
             }
+
+            fn into_written_key(self) -> Result<Key> {
+                self.into_key().and_then(check_is_not_reserved)
+            }
         }
     )*};
+}
+
+/// Refuses a key that is in an internal folder, unless it has the fixed name of a record.
+fn check_is_not_reserved(key: Key) -> Result<Key> {
+    match InternalFolder::of(&key).filter(|_| !Record::any(&key, |rules| rules.name != Name::Any)) {
+        None => Ok(key),
+        Some(folder) => Err(Error::invalid_input(format!(
+            "{key:?} is in the folder {}, in which Leasehold keeps its records; use another name for that folder",
+            folder.name()
+        ))),
+    }
 }
 
 parse_into_key!(&str, String, &String, Box<str>, Arc<str>, &Arc<str>, Cow<'_, str>, &Cow<'_, str>);

@@ -19,6 +19,13 @@ use crate::StorageAdapter;
 pub trait Layer {
     /// Returns an adapter that wraps `inner`.
     fn layer(self, inner: Arc<dyn StorageAdapter>) -> Arc<dyn StorageAdapter>;
+
+    /// Returns the name of the layer in [`Store::levels`](crate::Store::levels).
+    ///
+    /// The default is `unknown`. A layer with an empty name is not listed.
+    fn describe(&self) -> &'static str {
+        "unknown"
+    }
 }
 
 impl<F: FnOnce(Arc<dyn StorageAdapter>) -> Arc<dyn StorageAdapter>> Layer for F {

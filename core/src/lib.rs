@@ -109,7 +109,9 @@ pub use pattern_map::PatternMap;
 pub use process_registry::{ProcessRegistration, ProcessRegistry, ProcessStatus};
 pub use range::ByteRange;
 pub use routine::Routine;
-pub use store::{Change, ConditionalGet, Delete, DelimitedList, Get, List, ListItem, Put, Store, Value};
+pub use store::{
+    Change, ConditionalGet, Delete, DelimitedList, Get, Level, List, ListItem, MemberStore, Put, Store, Value,
+};
 pub use transaction::Transaction;
 pub use watch::{ChangeStream, Notifier, WatchScope};
 pub use watch_registry::WatchRegistry;

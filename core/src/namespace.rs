@@ -42,6 +42,10 @@ impl Layer for Namespace {
     fn layer(self, inner: Arc<dyn StorageAdapter>) -> Arc<dyn StorageAdapter> {
         Arc::new(Namespaced { name: self.0, inner })
     }
+
+    fn describe(&self) -> &'static str {
+        "namespace"
+    }
 }
 
 #[derive(Debug)]
@@ -136,7 +140,8 @@ impl StorageAdapter for Namespaced {
         self.inner.get(&self.stored_key(key)?, options).await.map_err(|error| self.map_error(error))
     }
 
-    async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
+    async fn put(&self, key: &Key, body: Body, mut options: PutOptions) -> Result<Version> {
+        options.encoded.add_namespace(self.name.len());
         self.inner.put(&self.stored_key(key)?, body, options).await.map_err(|error| self.map_error(error))
     }
 
@@ -188,7 +193,10 @@ impl StorageAdapter for Namespaced {
                 Ok(key) => {
                     valid.push(match operation {
                         Operation::Get(_, options) => Operation::Get(key, options),
-                        Operation::Put(_, body, options) => Operation::Put(key, body, options),
+                        Operation::Put(_, body, mut options) => {
+                            options.encoded.add_namespace(self.name.len());
+                            Operation::Put(key, body, options)
+                        }
                         Operation::Delete(_, options) => Operation::Delete(key, options),
                     });
                     results.push(None);

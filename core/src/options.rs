@@ -2,7 +2,7 @@
 
 use std::{fmt, panic::AssertUnwindSafe, sync::Arc};
 
-use crate::{Attributes, ByteRange, Error, Key, OmittedNames, Prefix, Result, Version};
+use crate::{Attributes, ByteRange, Error, Key, OmittedNames, Prefix, Result, Version, safety::Encoded};
 
 /// A condition that must hold for a write to be applied.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default)]
@@ -118,6 +118,8 @@ pub struct PutOptions {
     /// with one list, which can be a minute old.
     #[doc(hidden)]
     pub is_of_job: bool,
+    /// The layers that have encoded the value. The guard of an opened store reads it.
+    pub encoded: Encoded,
     /// The receiver of the progress of a large value. An adapter may ignore it.
     pub progress: Option<UploadProgress>,
 }

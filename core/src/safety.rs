@@ -9,10 +9,10 @@
 //! - [`LayerRecord`] names those through which its values were written.
 //! - [`check_outlasts`] keeps values out of stores that end with their process.
 //! - [`Gate`], the deletion guard, deletes and overwrites in one store because of another one.
-//! - [`InternalFolder`] defines the keys in which Leasehold stores its own state.
-//! - [`is_job_key`] defines the keys whose writes may be repeated.
+//! - [`Record`] is the table of the keys in which Leasehold stores its own state.
 
 mod announcement;
+mod encoded;
 mod encoding;
 mod folder;
 mod frame;
@@ -20,8 +20,6 @@ mod gate;
 mod generation;
 mod grace;
 mod identity;
-mod internal_folder;
-mod job_keys;
 mod layer_record;
 mod lifetime;
 mod membership;
@@ -31,17 +29,20 @@ mod role;
 mod store_id;
 
 pub use announcement::Announcement;
+pub use encoded::Encoded;
 pub use encoding::Encoding;
 pub use folder::{FOLDER, MAX_DEPTH, find_record};
 pub use frame::{Frame, KeyId, MissingKey};
 pub use gate::{DEFAULT_GRACE, Evidence, Gate, GateOptions};
 pub use grace::{Deferred, Trash, TrashedValue};
 pub use identity::Identity;
-pub use internal_folder::InternalFolder;
-pub use job_keys::is_job_key;
 pub use layer_record::{LayerRecord, RecordedFrames, is_out_of_reach};
 pub use leasehold_formats::snapshots::{
     CATALOG as SNAPSHOT_CATALOG, HISTORY as SNAPSHOT_HISTORY, UNFINISHED_RESTORE,
+};
+pub use leasehold_formats::{
+    InternalFolder, Record,
+    record::{self, is_job_key},
 };
 pub use lifetime::check_outlasts;
 pub use membership::{MEMBER_RECORD, Membership, PLACEHOLDER_BYTES, Phase, is_placeholder_content};

@@ -3,6 +3,7 @@
 mod batch;
 mod delimited_list;
 mod hot_key;
+mod levels;
 mod moment;
 mod request;
 mod transaction;
@@ -13,6 +14,7 @@ use std::{fmt, sync::Arc};
 use serde::{Serialize, de::DeserializeOwned};
 
 pub use delimited_list::{DelimitedList, ListItem};
+pub use levels::{Level, MemberStore};
 pub use request::{ConditionalGet, Delete, Get, List, Put};
 pub use update::{Change, Value};
 
@@ -66,6 +68,8 @@ pub struct Store {
     environment: Environment,
     open_moment: Option<moment::OpenMoment>,
     namespaces: Option<Arc<Namespaces>>,
+    /// `None` for a store without layers.
+    parts: Option<Arc<levels::Parts>>,
     /// Clones and namespaces share them. A layer can change values, so it starts new ones.
     turns: Arc<Turns<hot_key::HotKey>>,
 }
@@ -91,6 +95,7 @@ impl Store {
             environment: Environment::default(),
             open_moment: None,
             namespaces: None,
+            parts: None,
             turns: Arc::default(),
         }
     }
@@ -116,12 +121,16 @@ impl Store {
     /// Clones that were created before are not affected.
     #[must_use]
     pub fn layer(self, layer: impl Layer) -> Self {
+        let parts = match layer.describe() {
+            "" => self.parts.clone(),
+            name => Some(Arc::new(levels::Parts::Layer(name, self.clone()))),
+        };
         let adapter = layer.layer(self.adapter);
         let namespaces = self
             .namespaces
             .map(|it| Arc::new(Namespaces { prefix: it.prefix.clone(), base: adapter.clone() }));
         // The layer can be used only once, so a view of one moment would lack it.
-        Self { adapter, open_moment: None, namespaces, turns: Arc::default(), ..self }
+        Self { adapter, open_moment: None, namespaces, parts, turns: Arc::default(), ..self }
     }
 
     /// Returns a store for the keys under `name`.
@@ -245,7 +254,7 @@ impl Store {
     /// Without a precondition, the write replaces any existing value. See [`Put`] for options and
     /// errors.
     pub fn put(&self, key: impl IntoKey, body: impl IntoBody) -> Put<'_> {
-        Put::new(&*self.adapter, key.into_key(), body.into_body())
+        Put::new(&*self.adapter, key.into_written_key(), body.into_body())
     }
 
     /// Writes a value as JSON. It is short for `put(key, `[`Json`]`(value))`.
@@ -298,7 +307,7 @@ impl Store {
     /// One request, or a read and a conditional write on a store that cannot add. There, concurrent
     /// increments of one sign through this store, its clones and its namespaces share these two.
     pub async fn increment(&self, key: impl IntoKey + Send, delta: i64) -> Result<i64> {
-        let key = key.into_key()?;
+        let key = key.into_written_key()?;
         match self.adapter.capabilities().adds_by_swap() || self.adapter.backend_of(&key) == Backend::Bucket {
             true => Box::pin(self.increment_in_turn(&key, delta)).await,
             false => self.adapter.increment(&key, delta).await,

@@ -304,4 +304,8 @@ impl Layer for Batch {
             None => Arc::new(GroupCommitAdapter { dispatcher, intervals, coalesce }),
         }
     }
+
+    fn describe(&self) -> &'static str {
+        "batch"
+    }
 }

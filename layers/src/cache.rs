@@ -305,4 +305,8 @@ impl Layer for Cache {
         let entries = CacheEntries::new(&self);
         Arc::new(adapter::CacheAdapter::new(self, entries, inner))
     }
+
+    fn describe(&self) -> &'static str {
+        "cache"
+    }
 }

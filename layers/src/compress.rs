@@ -186,6 +186,10 @@ impl Layer for Compress {
     fn layer(self, inner: Arc<dyn StorageAdapter>) -> Arc<dyn StorageAdapter> {
         Arc::new(FramedAdapter::new(self, Environment::default(), inner))
     }
+
+    fn describe(&self) -> &'static str {
+        "compress"
+    }
 }
 
 impl FrameCodec for Compress {

@@ -10,7 +10,7 @@ use std::{fmt, sync::Arc};
 
 use leasehold_core::{
     Attributes, Environment, Error, ErrorKind, Key, Layer, Result, StorageAdapter,
-    safety::{Announcement, FOLDER, Frame},
+    safety::{FOLDER, Frame},
 };
 
 pub use key_ring::KeyRing;
@@ -169,6 +169,10 @@ impl Layer for Encrypt {
         let environment = self.environment.clone();
         Arc::new(FramedAdapter::new(self, environment, inner))
     }
+
+    fn describe(&self) -> &'static str {
+        "encrypt"
+    }
 }
 
 /// The random part of a nonce. The number and the role of the chunk follow it.
@@ -187,10 +191,8 @@ impl FrameCodec for Encrypt {
         Frame::Encrypt(self.keys.first_id())
     }
 
-    fn announcement(&self) -> Option<Key> {
-        let id = self.keys.first_id();
-        let check = &self.keys.fingerprint(id.as_str())?;
-        Key::new(Announcement::Encrypt { prefix: "", id: id.as_str(), check }.key()).ok()
+    fn key_check(&self) -> Option<u64> {
+        u64::from_str_radix(&self.keys.fingerprint(self.keys.first_id().as_str())?, 16).ok()
     }
 
     fn chunk_log2(&self) -> u8 {

@@ -298,4 +298,8 @@ impl Layer for FaultInjection {
     fn layer(self, inner: Arc<dyn StorageAdapter>) -> Arc<dyn StorageAdapter> {
         Arc::new(adapter::FaultInjectionAdapter { faults: self, inner })
     }
+
+    fn describe(&self) -> &'static str {
+        "fault-injection"
+    }
 }

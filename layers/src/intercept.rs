@@ -132,8 +132,11 @@ impl<I: Interceptor> StorageAdapter for Intercepted<I> {
         } else if call.priority == Priority::Record
             && matches!(options.precondition, Precondition::Matches(_))
         {
-            call.priority =
-                if leasehold_formats::locks::is_session(key) { Priority::Session } else { Priority::Update };
+            call.priority = if leasehold_formats::Record::Session.matches(key) {
+                Priority::Session
+            } else {
+                Priority::Update
+            };
         }
         self.interceptor.call(call, self.inner.put(key, body, options)).await
     }

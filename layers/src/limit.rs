@@ -295,4 +295,8 @@ impl Layer for Limit {
     fn layer(self, inner: Arc<dyn StorageAdapter>) -> Arc<dyn StorageAdapter> {
         Arc::new(Intercepted { interceptor: self, inner })
     }
+
+    fn describe(&self) -> &'static str {
+        "limit"
+    }
 }

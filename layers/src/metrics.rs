@@ -173,4 +173,8 @@ impl Layer for Metrics {
     fn layer(self, inner: Arc<dyn StorageAdapter>) -> Arc<dyn StorageAdapter> {
         Arc::new(adapter::MetricsAdapter { metrics: self, inner })
     }
+
+    fn describe(&self) -> &'static str {
+        "metrics"
+    }
 }

@@ -54,6 +54,10 @@ impl Layer for ReadOnly {
     fn layer(self, inner: Arc<dyn StorageAdapter>) -> Arc<dyn StorageAdapter> {
         Arc::new(ReadOnlyAdapter(inner))
     }
+
+    fn describe(&self) -> &'static str {
+        "read-only"
+    }
 }
 
 #[derive(Debug)]

@@ -144,4 +144,8 @@ impl Layer for Retry {
     fn layer(self, inner: Arc<dyn StorageAdapter>) -> Arc<dyn StorageAdapter> {
         Arc::new(adapter::RetryAdapter { retry: self, inner })
     }
+
+    fn describe(&self) -> &'static str {
+        "retry"
+    }
 }

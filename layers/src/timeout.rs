@@ -130,6 +130,10 @@ impl Layer for Timeout {
     fn layer(self, inner: Arc<dyn StorageAdapter>) -> Arc<dyn StorageAdapter> {
         Arc::new(TimeoutAdapter { timeout: self, inner })
     }
+
+    fn describe(&self) -> &'static str {
+        "timeout"
+    }
 }
 
 #[derive(Debug)]

@@ -161,4 +161,8 @@ impl Layer for Trace {
         let interceptor = TraceInterceptor { keys: self.keys, store: inner.to_string().into() };
         Arc::new(Intercepted { interceptor, inner })
     }
+
+    fn describe(&self) -> &'static str {
+        "trace"
+    }
 }

@@ -129,6 +129,10 @@ impl Layer for Verify {
         let environment = self.environment.clone();
         Arc::new(FramedAdapter::new(self, environment, inner))
     }
+
+    fn describe(&self) -> &'static str {
+        "verify"
+    }
 }
 
 impl FrameCodec for Verify {

@@ -70,7 +70,7 @@ impl Audit {
             stores.problem("A restore into the store has not ended".to_owned(), "run its command again");
         }
         for stack in inner_first(&self.stack) {
-            for index in exposing_members(stack) {
+            for index in exposing_members(stack).await {
                 stores.plain_text(stack.members()[index].1);
             }
         }
@@ -128,8 +128,9 @@ impl Audit {
         }
         let Some(backup) = backup else { return report.skip("the backup; add --repository") };
         let mut part = CheckedPart::new("snapshots");
-        if let Some(repository) = repository.filter(|repository| exposes(&self.stack, repository))
+        if let Some(repository) = repository
             && backup.as_ref().is_ok_and(Backup::has_plain_text)
+            && exposes(&self.stack, repository).await
         {
             part.plain_text(repository);
         }

@@ -76,7 +76,7 @@ impl Operation for Migrate {
         let former_role = FormerRole::find(&old_stack, &old).await?;
         let source = former_role.as_ref().map_or(&old, |role| &role.store_without);
         let planned = self.migration(source, target.clone()).plan().await?;
-        if !planned.has_started && exposes(&old_stack, &new_stack) {
+        if !planned.has_started && exposes(&old_stack, &new_stack).await {
             return Err(refuse_plain_text(&new_stack));
         }
         if planned.has_ended && !self.verify && !self.offline {
@@ -96,7 +96,12 @@ impl Operation for Migrate {
             ));
         }
         if self.offline && !planned.has_ended {
-            refuse_live_holder(cx, old_stack).await?;
+            refuse_live_holder(
+                cx,
+                &old_stack.without_writes().open_as_member().await?.store,
+                "--offline copies nothing",
+            )
+            .await?;
         }
         Ok(MigratePlan { request: self, old, new_stack, new: exists.then_some(target), former_role, planned })
     }
@@ -222,14 +227,14 @@ impl Migrate {
 }
 
 /// Refuses an old store that has a live holder, because the new store would get a second one.
-async fn refuse_live_holder(cx: &Context, old: Stack) -> Result<()> {
-    let (key, holder) = match live_holder(&old.without_writes().open_as_member().await?.store).await {
+pub(crate) async fn refuse_live_holder(cx: &Context, old: &Store, result: &str) -> Result<()> {
+    let (key, holder) = match live_holder(old).await {
         Ok(Some(found)) => found,
         Err(error) if !matches!(error.kind(), ErrorKind::Unsupported(_)) => return Err(error),
         _ => return Ok(()),
     };
     let message = format!(
-        "{holder} holds {key:?} in the old store, so --offline copies nothing; stop all programs of that store, \
+        "{holder} holds {key:?} in the old store, so {result}; stop all programs of that store, \
          and retry when their leases have ended"
     );
     if !cx.is_dry_run() {

@@ -1,17 +1,19 @@
 //! Changes which store has which keys.
 
+use futures_util::future::join_all;
 use leasehold_composites::{RouteChange, RoutePlan, RouteStats};
 use leasehold_core::{
     Result, Store, async_trait,
     safety::Kind,
     safety::{Identity, MissingKey},
 };
-use leasehold_stack::{Job, Stack, check_job, decrypts, exposes, refuse_plain_text};
+use leasehold_stack::{Job, Stack, check_job, exposes, refuse_plain_text};
 use serde_json::json;
 
 use crate::{
     Context, Emit, Mode, Operation, Plan, Progress, Report, Summary, explain,
     logs::recovered::adopt_all_blocks,
+    migrate::refuse_live_holder,
     mirror::sync::sync_mirrors,
     stores::roles::{refuse_read_only, refuse_released},
     text::{size, values},
@@ -47,7 +49,7 @@ impl Operation for ChangeRoute {
     async fn plan(self, cx: &Context) -> Result<RouteChangePlan> {
         let (old, new) = (Stack::from_url(&self.old)?, Stack::from_url(&self.new)?);
         refuse_read_only(cx, &old).and(refuse_read_only(cx, &new))?;
-        if let Some(store) = newly_exposing_store(&old, &new) {
+        if let Some(store) = newly_exposing_store(&old, &new).await {
             return Err(refuse_plain_text(store));
         }
         check_job(&old, Job::Move).await?;
@@ -55,12 +57,18 @@ impl Operation for ChangeRoute {
         if change.planned().is_done && old.members().is_empty() {
             refuse_released(&old.open_as_member().await?.store).await?;
         }
+        // Once a change has begun, the old route does not open any more.
+        if !change.planned().is_done
+            && let Ok(opened) = old.without_writes().open_as_member().await
+        {
+            refuse_live_holder(cx, &opened.store, "nothing is moved").await?;
+        }
         Ok(RouteChangePlan { new, change })
     }
 }
 
 /// Returns a store of `new` that has a bare URL, if encrypted values of `old` can move into it.
-fn newly_exposing_store<'s>(old: &'s Stack, new: &'s Stack) -> Option<&'s Stack> {
+async fn newly_exposing_store<'s>(old: &'s Stack, new: &'s Stack) -> Option<&'s Stack> {
     fn stores(stack: &Stack) -> Vec<(String, &Stack)> {
         let is_route = stack.kind() == Some(Kind::Route) && !stack.has_own_encryption();
         if is_route { stack.members() } else { vec![(String::new(), stack)] }
@@ -69,7 +77,7 @@ fn newly_exposing_store<'s>(old: &'s Stack, new: &'s Stack) -> Option<&'s Stack>
     // The last store gains or loses the keys of each other pattern that changes.
     let changing = |own: &[(String, &'s Stack)], others: &[(String, &Stack)]| -> Vec<&'s Stack> {
         let stays = |(patterns, store): &(String, &Stack)| {
-            let is_same = |it: &Stack| it.stores() == store.stores() && decrypts(it) == decrypts(store);
+            let is_same = |it: &Stack| it.stores() == store.stores() && it.encrypts() == store.encrypts();
             others.iter().any(|(other_patterns, other)| other_patterns == patterns && is_same(other))
         };
         let is_last = |index| index + 1 == own.len();
@@ -80,7 +88,12 @@ fn newly_exposing_store<'s>(old: &'s Stack, new: &'s Stack) -> Option<&'s Stack>
             .collect()
     };
     let sources = changing(&before, &after);
-    changing(&after, &before).into_iter().find(|to| sources.iter().any(|from| exposes(from, to)))
+    for to in changing(&after, &before) {
+        if join_all(sources.iter().map(|from| exposes(from, to))).await.contains(&true) {
+            return Some(to);
+        }
+    }
+    None
 }
 
 #[async_trait(?Send)]

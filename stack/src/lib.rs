@@ -5,12 +5,14 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+mod guard;
 #[cfg(feature = "stack")]
 mod stack;
 #[cfg(feature = "stack")]
 mod upgrade;
 mod url;
 
+pub use guard::Frames;
 #[cfg(feature = "stack")]
 pub use stack::*;
 #[cfg(feature = "stack")]

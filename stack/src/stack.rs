@@ -1,6 +1,5 @@
 //! [`Stack`]: a store and its layers, described in a TOML file.
 
-mod bucket_member;
 mod build;
 mod decode;
 mod direct;
@@ -28,7 +27,7 @@ use std::{
 };
 
 use leasehold_composites::{MirrorStore, PartitionedStore, TieredStore};
-use leasehold_core::{BoxFuture, Capabilities, Capability, Error, Result, Store, store_url::StoreUrl};
+use leasehold_core::{BoxFuture, Error, Result, Store, store_url::StoreUrl};
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -38,10 +37,15 @@ use self::{
     settings::LayerSettings,
     source::{Source, SourceSettings},
 };
-use crate::url::{FrameGuard, IfMissing, Variables, advise_creation};
+use crate::{
+    guard::{Frames, Guard},
+    url::{IfMissing, Variables, advise_creation},
+};
+
+pub use leasehold_core::Level;
 
 pub use self::{
-    direct::{for_observers, limits_calls},
+    direct::{checking_frames, for_observers, limits_calls},
     dry_run::dry_run,
     frames::record_layers,
     hidden_keys::{key_hidden_by_partitions, keys_hidden_by_routes},
@@ -169,6 +173,8 @@ pub struct Stack {
     layers: Vec<(usize, LayerSettings)>,
     /// The layer for each store, if the stack may only read.
     no_writes: Option<NoWrites>,
+    /// What a program that opens the stack is refused.
+    frames: Frames,
     pub(crate) variables: Variables,
 }
 
@@ -178,7 +184,7 @@ pub struct Stack {
 pub struct OpenStack {
     /// The store with all its layers.
     pub store: Store,
-    /// The levels from the bottom to the top: the store without layers, then each layer.
+    /// The [levels](Store::levels) of that store.
     pub levels: Vec<Level>,
     /// All tiered stores in the stack. A program must [run](TieredStore::run) them, so that they
     /// move values.
@@ -196,34 +202,7 @@ pub struct OpenStack {
     /// [`Mirror::home_parts`](leasehold_composites::Mirror::home_parts).
     pub parts: Vec<Store>,
     /// The guards of this stack file, and of those in it that have layers to record.
-    guards: Vec<Arc<FrameGuard>>,
-}
-
-/// One level of an [`OpenStack`]: the store without layers, or a layer.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Level {
-    /// The name of the layer, or the URL of the store. `route`, `tiered`, `mirror` or `geo` if
-    /// several stores are combined.
-    pub name: String,
-    /// The capabilities of the store up to this level.
-    pub capabilities: Capabilities,
-    /// The capabilities that the level below has and this level does not. If several stores are
-    /// combined, those that all of them have.
-    pub weakened: Vec<Capability>,
-    /// The stores that this level combines. Empty for a single store and for other layers.
-    pub members: Vec<MemberStore>,
-}
-
-/// One of several stores that a [`Level`] combines.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct MemberStore {
-    /// Its part: the patterns of its keys, `other keys`, `hot`, `cold`, `home`, `copy 1` or the
-    /// name of its region.
-    pub role: String,
-    /// Its levels from the bottom to the top.
-    pub levels: Vec<Level>,
+    guards: Vec<Arc<Guard>>,
 }
 
 /// Where a stack is described.
@@ -403,7 +382,14 @@ impl Stack {
     }
 
     fn new(source: Source, layers: Vec<(usize, LayerSettings)>) -> Self {
-        Self { file: None, source, layers, no_writes: None, variables: Variables::default() }
+        Self {
+            file: None,
+            source,
+            layers,
+            no_writes: None,
+            frames: Frames::Required,
+            variables: Variables::default(),
+        }
     }
 
     /// Opens the store and adds the layers. Like [`open`](crate::open), it never creates a store.

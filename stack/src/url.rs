@@ -1,14 +1,11 @@
 //! Opens a store by URL.
 
-mod atomic_guard;
 #[cfg(any(feature = "s3-base", feature = "r2-base", feature = "gcs-base", feature = "azure-base"))]
 pub(crate) mod bucket;
-mod checks;
 #[cfg(test)]
 mod cloud_tests;
 #[cfg(feature = "etcd")]
 mod etcd;
-mod frame_guard;
 pub(crate) mod mistaken_path;
 #[cfg(any(
     unix,
@@ -22,7 +19,6 @@ pub(crate) mod mistaken_path;
 mod parameters;
 #[cfg(feature = "remote")]
 mod remote;
-mod role;
 #[cfg(any(feature = "etcd", feature = "remote"))]
 mod servers;
 
@@ -30,9 +26,6 @@ use std::{collections::BTreeMap, fmt};
 
 use leasehold_core::{BoxFuture, Error, ErrorKind, Result, Store, safety::Refusal, store_url::StoreUrl};
 use leasehold_memory::Memory;
-
-pub(crate) use frame_guard::{FrameGuard, OwnLayers};
-pub(crate) use role::RoleChecks;
 
 /// Opens the store at a URL or a path.
 ///
@@ -77,13 +70,18 @@ pub(crate) use role::RoleChecks;
 /// - The old store of a migration, and a store that a route has replaced, refuse writes and locks.
 ///
 /// The role costs one read, before the first write or the first value that could be a stub. A
-/// combined store that receives the returned store as an underlying store sees it as it is stored.
+/// handle that keeps writing reads it again each minute, but no renewal waits for that. A combined
+/// store that receives the returned store as an underlying store sees it as it is stored.
 ///
 /// # Stores with layers
 ///
 /// A stack file records its layers `compress`, `encrypt` and `verify` in the store. If a namespace
 /// began with `encrypt` or `verify`, a put without that layer returns
 /// [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput). The record is read beside the role.
+///
+/// If you add one of these layers to the returned store, its first put records its name. The
+/// command and Python then replace none of its values by plain text. A layer above a
+/// [`namespace`](Store::namespace) is not recorded, so a layer for each tenant costs nothing.
 ///
 /// If the layer `Atomic` has written to a store, its keys return
 /// [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) until you add the layer. Leases, locks
@@ -223,6 +221,7 @@ fn open_with(url: &str, if_missing: IfMissing) -> BoxFuture<'_, Result<Store>> {
 
 #[cfg(not(feature = "stack"))]
 fn open_with(url: &str, if_missing: IfMissing) -> BoxFuture<'_, Result<Store>> {
+    use crate::guard::{Frames, Guard, Handle, Roles};
     Box::pin(async move {
         mistaken_path::check_path(url, "")?;
         if StoreUrl(url).scheme().is_none() && url.ends_with(".toml") {
@@ -232,8 +231,8 @@ fn open_with(url: &str, if_missing: IfMissing) -> BoxFuture<'_, Result<Store>> {
         }
         let store = open_url(url, if_missing, &Variables::default()).await;
         let store = store.map_err(|error| advise_creation(error, url))?;
-        let frames = FrameGuard::new(&store, None, OwnLayers::default(), true);
-        Ok(RoleChecks::new(false, frames.clone()).add_to(frames.guarded()))
+        let handle = Handle { roles: Roles::All, frames: Frames::Required, ..Handle::default() };
+        Ok(Guard::new(&store, None, handle).add_to(store))
     })
 }
 

@@ -5,9 +5,9 @@
 use std::{fs, os::unix::fs::PermissionsExt};
 
 use leasehold::{
-    BatchOptions, ErrorKind, Key, Operation, PutOptions, Store,
+    BatchOptions, ErrorKind, Key, Layer, Operation, PutOptions, Store,
     coordination::{Leases, Node},
-    layers::{Cache, Compress, Encrypt, KeyRing, Verify},
+    layers::{Cache, Compress, Encrypt, KeyRing, Mirror, Verify},
 };
 use tempfile::TempDir;
 
@@ -90,6 +90,58 @@ async fn other_key_in_code_is_refused() {
     assert_eq!(text(&stack, "k").await, "kept");
     plain.namespace("elsewhere").unwrap().layer(other()).put("k", "v").await.unwrap();
     host.plain().await.namespace("app").unwrap().layer(encrypt()).put("k", "new").await.unwrap();
+}
+
+#[tokio::test]
+async fn checks_reach_layers_through_a_wrapper() {
+    let host = Host::new();
+    host.stack(&host.url(), ENCRYPT).await.put("k", "kept").await.unwrap();
+    let wrapped = Store::new(host.plain().await.adapter().clone());
+    let other =
+        wrapped.clone().layer(|inner| Encrypt::new(KeyRing::new("2026", [1; 32]).unwrap()).layer(inner));
+    assert!(other.put("k", "lost").await.unwrap_err().message().contains("another key"));
+    assert!(wrapped.put("k", "lost").await.unwrap_err().message().contains("layer encrypt"));
+    wrapped.layer(encrypt()).put("k", "new").await.unwrap();
+}
+
+#[tokio::test]
+async fn other_key_above_atomic_is_refused() {
+    let host = Host::new();
+    let stack = host.stack(&host.url(), &format!("{{ atomic = {{}} }}, {ENCRYPT}")).await;
+    stack.put("k", "kept").await.unwrap();
+    let atomic = host.plain().await.layer(leasehold::layers::Atomic::new());
+    let other = atomic.clone().layer(Encrypt::new(KeyRing::new("2026", [1; 32]).unwrap()));
+    assert!(other.put("k", "lost").await.unwrap_err().message().contains("another key"));
+    atomic.layer(encrypt()).put("k", "new").await.unwrap();
+}
+
+#[tokio::test]
+async fn plain_and_encrypted_handles_share_a_store() {
+    let host = Host::new();
+    let plain = host.plain().await;
+    for (name, store) in [("secret", plain.clone().layer(encrypt())), ("public", plain.clone())] {
+        store.put(name, name).await.unwrap();
+        let leases = Leases::connect(store.clone(), Node::new(name).unwrap()).await.unwrap();
+        leases.acquire(name).await.unwrap().release().await.unwrap();
+        assert_eq!(text(&store, name).await, name);
+        assert_eq!(store.list(RECORD).await.unwrap().is_empty(), name == "secret");
+    }
+    assert_eq!(
+        text(&plain, RECORD).await,
+        r#"{"format":1,"revision":1,"namespaces":{"":{"layers":["encrypt"]}}}"#
+    );
+}
+
+#[tokio::test]
+async fn levels_have_the_layers_of_the_file_and_of_the_program() {
+    let host = Host::new();
+    let primary = host.stack(&host.url(), &format!("{ENCRYPT}, {{ namespace = {{ name = 'a/b' }} }}")).await;
+    let primary = primary.layer(Compress::default()).layer(|inner| inner);
+    let mirror = Mirror::new(primary).copy(leasehold::open("mem:").await.unwrap()).open().await.unwrap();
+    let [level] = &mirror.store().levels()[..] else { panic!("a mirror is one level") };
+    let names = |index: usize| Vec::from_iter(level.members[index].levels.iter().map(|it| it.name.as_str()));
+    assert_eq!((&*level.name, &*level.members[1].role, names(1)), ("mirror", "copy 1", vec!["mem:"]));
+    assert_eq!(names(0)[1..], ["encrypt", "namespace", "compress", "unknown"]);
 }
 
 #[tokio::test]

@@ -149,7 +149,8 @@ async fn updates_through_clones_and_namespaces_need_two_requests() {
 #[tokio::test(start_paused = true)]
 async fn other_keys_and_records_take_no_turns() {
     let Client { store, .. } = far();
-    let read = async |key: &str| store.update(key, |_| Change::Keep).await.unwrap();
+    let read =
+        async |key: &str| store.update(leasehold::Key::new(key).unwrap(), |_| Change::Keep).await.unwrap();
     assert_eq!(timed(join_all(["a", "b", "_locks/a", "_locks/a"].map(read))).await.1, LATENCY);
 }
 

@@ -65,7 +65,7 @@ async fn fill(store: &Store, values: usize) {
 /// Checks how many values `job` reads at a time from its first store, which it copies to the
 /// second.
 async fn assert_is_bounded(keys: usize, job: impl AsyncFn(Store, Store)) {
-    for (listed_size, expected) in [(5, keys), (8 << 20, 16), (100 << 20, 2)] {
+    for (listed_size, expected) in [(5, keys), (8 << 20, 14), (100 << 20, 2)] {
         let (inner, most_reads) = (Store::new(Memory::new()), Arc::<AtomicUsize>::default());
         fill(&inner, VALUES).await;
         let source = Source { inner, listed_size, reads: 0.into(), most_reads: most_reads.clone() };

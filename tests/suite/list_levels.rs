@@ -103,7 +103,8 @@ fn random_name(random: &mut Rng) -> String {
 /// Writes random keys. Returns the first of some random lists whose two forms differ.
 async fn find_difference(store: &Store, random: &mut Rng) -> Option<String> {
     let keys = BTreeSet::from_iter((0..30).map(|_| random_name(random)));
-    let written = stream::iter(keys).then(|key| store.put(key.clone(), key).into_future());
+    let written = stream::iter(keys)
+        .then(|key| store.put(leasehold::Key::new(key.clone()).unwrap(), key).into_future());
     written.try_collect::<Vec<_>>().await.unwrap();
     for _ in 0..10 {
         let prefix = ["", "a", "a/", "/", "a./"][random.usize(..5)];

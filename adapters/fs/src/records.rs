@@ -13,7 +13,7 @@ use leasehold_core::{
     ErrorKind, Key, Result,
     safety::{InternalFolder, is_placeholder_content},
 };
-use leasehold_formats::{locks, log, namespace_of, snapshots::CATALOG};
+use leasehold_formats::{Record, log, namespace_of, snapshots::CATALOG};
 use rustix::fs::{self, AtFlags, FallocateFlags};
 
 use crate::{
@@ -35,9 +35,7 @@ const MAX_VALUE_BYTES: u64 = (RESERVED_FILES as u64 - 2) * RESERVED_BYTES;
 
 /// Returns whether `key` is below `_locks/` or `_cluster/`, perhaps in a namespace.
 pub(crate) fn is_record(key: &Key) -> bool {
-    let mut segments = key.segments();
-    segments.next_back();
-    segments.any(|segment| matches!(segment, "_locks" | "_cluster"))
+    InternalFolder::is_coordination(key)
 }
 
 /// Returns whether a write may use the reserve: a record, or what a tier run needs to free space.
@@ -58,7 +56,7 @@ fn shortens(root: &Root, path: &str, value: &[u8]) -> bool {
 /// Their directory stays if it is empty. Otherwise each short process would create, sync and remove
 /// it.
 pub(crate) fn is_session(key: &Key) -> bool {
-    locks::is_session(key)
+    Record::Session.matches(key)
 }
 
 /// Returns whether a write failed because the filesystem is full. Nothing was changed then.

@@ -18,7 +18,9 @@ async fn busy_stores_stay_within_the_limit_of_the_process() {
         let stores = join_all((0..count).map(open)).await;
         let work = async |store: &Store| {
             let key = async |number: u32| {
-                for key in [format!("{number}/value"), format!("_locks/{number}")] {
+                for key in [format!("{number}/value"), format!("_locks/{number}")]
+                    .map(|key| leasehold_core::Key::new(key).unwrap())
+                {
                     store.put(&key, "1").await.unwrap();
                     store.increment(&key, 1).await.unwrap();
                     store.get(&key).await.unwrap().unwrap();

@@ -127,7 +127,7 @@ fn use_free_space(file: &mut File) {
 async fn records_are_written_on_full_filesystem() {
     for mounted in [Mounted::new("tmpfs", "size=1m"), Mounted::ext4(4096)].into_iter().flatten() {
         let store = Store::new(Fs::open(mounted.path()).create(true).await.unwrap());
-        let mut version = store.put("_locks/held", "0").await.unwrap();
+        let mut version = store.put(leasehold_core::Key::new("_locks/held").unwrap(), "0").await.unwrap();
         let mut acknowledged = 0;
         let mut other_program = File::create(mounted.path().join("filler")).unwrap();
         for round in 1..=40 {
@@ -139,7 +139,9 @@ async fn records_are_written_on_full_filesystem() {
                 }
             };
             assert_eq!(error.kind(), ErrorKind::StorageFull, "{error}");
-            let renewal = store.put("_locks/held", round.to_string()).if_match(version);
+            let renewal = store
+                .put(leasehold_core::Key::new("_locks/held").unwrap(), round.to_string())
+                .if_match(version);
             version = renewal.await.unwrap_or_else(|error| panic!("round {round}: {error}"));
         }
         // Another process acquires a lock now.
@@ -160,16 +162,16 @@ async fn reserve_is_refilled_when_there_is_free_space() {
         let files = std::fs::read_dir(mounted.path().join(".leasehold/reserve")).unwrap();
         files.map(|file| file.unwrap().metadata().unwrap().len()).sum::<u64>()
     };
-    store.put("_locks/first", "1").await.unwrap();
+    store.put(leasehold_core::Key::new("_locks/first").unwrap(), "1").await.unwrap();
     let complete = reserved();
     assert!(complete > 0);
     let mut other_program = File::create(mounted.path().join("filler")).unwrap();
     use_free_space(&mut other_program);
-    store.put("_locks/second", "1").await.unwrap();
+    store.put(leasehold_core::Key::new("_locks/second").unwrap(), "1").await.unwrap();
     assert!(reserved() < complete);
     // Removing the file would not free its space while a process that another test is starting has
     // it open.
     other_program.set_len(0).unwrap();
-    store.put("_locks/second", "2").await.unwrap();
+    store.put(leasehold_core::Key::new("_locks/second").unwrap(), "2").await.unwrap();
     assert_eq!(reserved(), complete);
 }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use leasehold_core::{Key, Routine};
-use leasehold_formats::locks::is_session;
+use leasehold_formats::Record;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     time::timeout,
@@ -37,7 +37,7 @@ impl Lanes {
         let (lane, max_wait) = match (Routine::current()?, access) {
             (Routine::Renewal(ttl), _) => (&self.renewals, MAX_RENEWAL_WAIT.min(ttl / 20)),
             (_, Access::Write) => return None,
-            _ if key.is_some_and(|key| is_session(key)) => (&self.session_polls, MAX_POLL_WAIT),
+            _ if key.is_some_and(|key| Record::Session.matches(key)) => (&self.session_polls, MAX_POLL_WAIT),
             _ => (&self.polls, MAX_POLL_WAIT),
         };
         timeout(max_wait, lane.acquire()).await.ok()?.ok()

@@ -48,6 +48,14 @@ pub(crate) struct Inner {
     pub(crate) watches: Arc<Semaphore>,
 }
 
+impl Remote {
+    /// Returns `true` if the server has reported that its store
+    /// [decrypts](leasehold_core::Store::decrypts). Servers up to 0.2.0 do not report that.
+    pub fn decrypts(&self) -> bool {
+        self.0.client.is_decrypted.load(Ordering::Relaxed)
+    }
+}
+
 impl fmt::Display for Remote {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0.url)

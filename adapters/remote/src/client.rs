@@ -46,6 +46,8 @@ pub(crate) struct Client {
     pub(crate) router: Mutex<Router>,
     /// What the store claimed when it was opened.
     pub(crate) capabilities: OnceLock<Capabilities>,
+    /// Whether a server has reported that it decrypts the values.
+    pub(crate) is_decrypted: AtomicBool,
     /// The id of the Raft cluster to which all servers belong.
     pub(crate) group: Arc<OnceLock<u64>>,
     /// Whether the server that was last asked for its properties accepts conditions.
@@ -286,6 +288,10 @@ impl Client {
             let message = format!("the store of the server does not offer {missing} any more; open it again");
             return Err(Failure::Rejected(Error::new(ErrorKind::Unavailable, message)));
         }
+        self.is_decrypted.fetch_or(
+            response.capabilities.iter().any(|it| it == crate::convert::DECRYPTED),
+            Ordering::Relaxed,
+        );
         self.accepts_conditions.store(response.accepts_conditions, Ordering::Relaxed);
         self.router.lock().set_zone(server, &response.zone);
         is_known.store(true, Ordering::Relaxed);

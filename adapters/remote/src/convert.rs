@@ -139,6 +139,8 @@ impl DeleteTarget {
 
 /// The name among the capabilities of a store that ends with the process of the server.
 const VOLATILE: &str = "volatile";
+/// The name among the capabilities of a store that the server decrypts.
+pub(crate) const DECRYPTED: &str = "decrypted";
 
 impl ConnectResponse {
     pub(crate) fn new(session: u64, capabilities: &Capabilities, zone: &str) -> Self {

@@ -225,6 +225,7 @@ impl RemoteBuilder {
             servers,
             router: Mutex::new(router),
             capabilities: OnceLock::new(),
+            is_decrypted: false.into(),
             group,
             accepts_conditions: false.into(),
             position: ReadPosition::new(self.consistency),

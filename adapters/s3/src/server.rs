@@ -4,7 +4,6 @@
 //! Later processes read them. `docs/internals/decisions/0038-server-test.md` has the reasons.
 
 mod findings;
-mod key_kind;
 mod nested_keys;
 mod reads;
 mod test;

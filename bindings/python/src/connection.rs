@@ -10,6 +10,7 @@ use leasehold::{
     safety::Frame,
     store_url::StoreUrl,
 };
+use leasehold_stack::{Frames, checking_frames};
 use tokio::sync::{OnceCell, SetOnce, watch};
 
 use crate::{download::Content, process::Process, sessions::Sessions};
@@ -66,7 +67,7 @@ impl Connection {
 
     /// Returns `value`, unless it has the header of a fenced store or the frame of a missing layer.
     pub async fn checked(&self, key: &str, value: Option<Bytes>) -> Result<Option<Vec<u8>>> {
-        self.opened().await?.1.check_value(key, value.as_deref().unwrap_or_default()).await?;
+        self.opened().await?.1.check_value(key, value.as_deref().unwrap_or_default())?;
         Ok(value.map(Vec::from))
     }
 
@@ -75,7 +76,7 @@ impl Connection {
         let (store, stack) = self.opened().await?;
         let Some(object) = store.get(key).await? else { return Ok(None) };
         let (version, (start, body)) = (object.version().to_string(), Frame::start(object.body).await?);
-        stack.check_value(key, &start).await?;
+        stack.check_value(key, &start)?;
         let body = match body.size() {
             Some(size) if size > MAX_COUNTER_BYTES as u64 => body,
             _ => leasehold::trim_counter(body.receive(Body::MAX_COLLECT_BYTES).await?).into(),
@@ -131,6 +132,7 @@ impl Connection {
         for (name, value) in &self.variables {
             stack = stack.with_variable(name, value.as_deref());
         }
+        let stack = checking_frames(stack, Frames::Protected);
         let store = if create { stack.create().await? } else { stack.open().await? }.store;
         let layered = self.has_layers().then(|| store.clone());
         let (mut dropped, mut exit) = (self.dropped.subscribe(), self.process.exit.subscribe());

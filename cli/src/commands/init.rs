@@ -32,6 +32,9 @@ pub(crate) struct InitArgs {
     #[arg(value_name = "URL")]
     pub(crate) url: Option<String>,
     /// Replace the layers and keys that the store has recorded with those of this stack file
+    ///
+    /// It reads the start of each value. If all have passed encrypt or verify, that layer is
+    /// required from then on.
     #[arg(long)]
     force: bool,
     /// Print one line of JSON

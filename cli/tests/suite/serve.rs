@@ -49,6 +49,23 @@ impl Server {
     }
 }
 
+#[test]
+fn frames_of_a_recorded_layer_are_served_only_with_raw() {
+    let (store, value) = (TestStore::new(), "1".repeat(2_000));
+    let file = store.path().with_extension("toml");
+    fs::write(&file, format!("store = {:?}\nlayer = [{{ compress = {{}} }}]", store.url())).unwrap();
+    for (key, value) in [("photos/packed", &*value), ("photos/small", "1")] {
+        run(&mut leasehold(["--store", file.to_str().unwrap(), "put", key, value])).expect(0);
+    }
+    let server = Server::start(&store);
+    server.run_client(&store, (ACCESS, SECRET), &["get", "small"]).expect(0);
+    let refused = server.run_client(&store, (ACCESS, SECRET), &["get", "packed", "--raw", "-o", "/dev/null"]);
+    refused.expect_error(2, "layer compress");
+    let arguments = ["serve", "s3", "--listen", "127.0.0.1:0", "--json", "--raw"];
+    let raw = Server::from_command(with_credentials(store.command(arguments), &store, ACCESS, SECRET));
+    raw.run_client(&store, (ACCESS, SECRET), &["get", "packed", "--raw", "-o", "/dev/null"]).expect(0);
+}
+
 /// It cannot load another key pair from its environment, so systemd must start it again.
 #[test]
 fn server_reports_hup_as_a_failure() {

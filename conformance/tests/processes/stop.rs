@@ -29,14 +29,18 @@ async fn stopped_writer_blocks_no_record_and_few_keys() {
     let opened =
         Fs::open(directory.path()).create(true).durable(false).lock_timeout(Duration::from_millis(1)).await;
     let store = Store::new(opened.expect("the directory opens"));
-    let mut lease = store.put("_locks/lease", "0").await.expect("a put works");
+    let mut lease =
+        store.put(leasehold_core::Key::new("_locks/lease").unwrap(), "0").await.expect("a put works");
     let (mut blocked, mut random) = (0, fastrand::Rng::with_seed(leasehold_testkit::effort::seed()));
     for round in 0..STOPS {
         lines.drain();
         lines.next();
         SystemClock.sleep(Duration::from_micros(random.u64(..5_000))).await;
         process.signal("STOP");
-        let takeover = store.put("_locks/lease", round.to_string()).if_match(lease).await;
+        let takeover = store
+            .put(leasehold_core::Key::new("_locks/lease").unwrap(), round.to_string())
+            .if_match(lease)
+            .await;
         lease = takeover.expect("the lease can be taken over");
         // Needs the same lock file as the increments.
         match store.put("count", "0").await {

@@ -83,7 +83,9 @@ async fn late_write_of_a_passed_case_is_deleted() {
     // The write arrives after the first cleanup of the case.
     let apply = |_: &_| {
         let key = TIMED_OUT.lock().take().unwrap();
-        let put = tokio::task::unconstrained(store.put(key, "late").into_future());
+        let put = tokio::task::unconstrained(
+            store.put(leasehold_core::Key::new(key).unwrap(), "late").into_future(),
+        );
         put.now_or_never().unwrap().unwrap();
     };
     let report = run_each(&subject, &options, |_, _| {}, apply).await;

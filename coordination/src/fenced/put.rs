@@ -55,7 +55,8 @@ impl FencedStore {
     /// # Ok(()) }
     /// ```
     pub fn put(&self, key: impl IntoKey, value: impl IntoBody) -> FencedPut<'_> {
-        FencedPut { store: self, key: self.checked(key), body: value.into_body(), if_absent: false }
+        let key = key.into_written_key().and_then(|key| self.checked(key));
+        FencedPut { store: self, key, body: value.into_body(), if_absent: false }
     }
 
     /// Writes a value as JSON. It is short for `put(key, `[`Json`]`(value))`.

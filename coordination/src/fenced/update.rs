@@ -111,7 +111,7 @@ impl FencedStore {
         key: impl IntoKey + Send,
         mut change: impl FnMut(Option<T>) -> Result<Change<T>, E> + Send,
     ) -> Result<Option<T>, E> {
-        let key = key.into_key()?;
+        let key = key.into_written_key()?;
         let context = |error| self.with_context(error, &key);
         let parse = |value: Bytes| Json::from_bytes(&value).map_err(context);
         let stored = self
@@ -138,7 +138,7 @@ impl FencedStore {
     /// # Cost
     /// As for [`update`](FencedStore::update).
     pub async fn increment(&self, key: impl IntoKey + Send, delta: i64) -> Result<i64> {
-        let key = key.into_key()?;
+        let key = key.into_written_key()?;
         let mut sum = 0;
         let add = |value: Option<Bytes>| -> Result<Change> {
             sum = apply_delta(value.as_deref(), delta).map_err(|error| self.with_context(error, &key))?;

@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use leasehold_core::{
     Error, ErrorKind, Key, Result, Store,
-    safety::{InternalFolder, SNAPSHOT_HISTORY},
+    safety::{InternalFolder, Record, SNAPSHOT_HISTORY},
     versioned,
 };
 use serde::Deserialize;
@@ -41,11 +41,11 @@ impl SequenceRecord {
     /// Returns the record with this key, in any namespace. Returns `None` for other keys.
     pub fn at(key: &str) -> Option<Self> {
         let namespace = Self::namespace_of(key)?;
-        let kind = match key[namespace.len()..].split('/').collect::<Vec<_>>()[..] {
-            ["_cluster", "ids", _, "pool"] => SequenceKind::Ids,
-            ["_cluster", "counters", _, ..] => SequenceKind::Counter,
-            ["_cluster", "counter-floors", _, ..] => SequenceKind::CounterFloor,
-            ["_cluster", "id-floor"] => SequenceKind::Unknown,
+        let kind = match Record::of(&key[namespace.len()..])?.1 {
+            Record::IdPool => SequenceKind::Ids,
+            Record::Counter => SequenceKind::Counter,
+            Record::CounterFloor => SequenceKind::CounterFloor,
+            Record::IdFloor => SequenceKind::Unknown,
             _ => return None,
         };
         Some(Self { key: key.to_owned(), kind })

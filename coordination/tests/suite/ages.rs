@@ -224,7 +224,7 @@ async fn record_of_an_earlier_release_is_observed_for_its_ttl() {
         r#"{"format":1,"kind":"lease","token":7,"state":"held","holder":{"node":"a","incarnation":"0a"},"#,
         r#""sequence":3,"ttl_ms":10000,"op_id":"b","recent":["a"]}"#
     );
-    server.holder().put("_locks/l", record).await.unwrap();
+    server.holder().put(Key::new("_locks/l").unwrap(), record).await.unwrap();
     sleep(MINUTE).await;
     let leases = server.new_taker().await;
     let start = Instant::now();

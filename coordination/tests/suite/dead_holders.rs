@@ -126,7 +126,7 @@ async fn dead_holder_with_a_time_in_the_future_is_replaced() {
     let (store, _) = host.start();
     let mut record: serde_json::Value = store.get_json("_locks/job").await.unwrap().unwrap();
     record["written_ms"] = (record["written_ms"].as_u64().unwrap() + 86_400_000).into();
-    store.put_json("_locks/job", &record).await.unwrap();
+    store.put_json(leasehold_core::Key::new("_locks/job").unwrap(), &record).await.unwrap();
     assert!(request(&mut host, "lease", Wait::Try, &mut Vec::new()).await);
 }
 

@@ -175,7 +175,7 @@ async fn adopt_never_overwrites_a_concurrent_write() {
 #[tokio::test]
 async fn adopt_record_of_a_lease_is_refused() {
     let (_probe, _clock, store, _lease, fenced) = fenced_store().await;
-    store.put("tenant/_locks/job", "record").await.unwrap();
+    store.put(leasehold_core::Key::new("tenant/_locks/job").unwrap(), "record").await.unwrap();
     for key in ["_locks/nightly", "tenant/_locks/job"] {
         let before = store.head(key).await.unwrap().unwrap();
         let error = fenced.get(key).await.unwrap_err();

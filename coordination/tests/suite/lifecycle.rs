@@ -100,7 +100,7 @@ async fn record_of_another_program_is_not_changed() {
         ("hello", ErrorKind::Corrupt, "not a lease record"),
         (r#"{"format":2}"#, ErrorKind::InvalidInput, "upgrade"),
     ] {
-        store.put("_locks/nightly", text).await.unwrap();
+        store.put(leasehold_core::Key::new("_locks/nightly").unwrap(), text).await.unwrap();
         let error = leases.acquire("nightly").await.unwrap_err();
         assert_eq!(error.kind(), kind);
         assert!(error.to_string().contains("_locks/nightly") && error.to_string().contains(says), "{error}");

@@ -81,7 +81,7 @@ async fn lease_ends_when_another_token_is_stored() {
     let lease = take(&leases, "nightly").await;
     let text = store.get("_locks/nightly").await.unwrap().unwrap().text().await.unwrap();
     let other = text.replace("\"token\":1", "\"token\":99").replace("\"op_id\":\"", "\"op_id\":\"x");
-    store.put("_locks/nightly", other).await.unwrap();
+    store.put(leasehold_core::Key::new("_locks/nightly").unwrap(), other).await.unwrap();
     clock.settled(1).await;
     clock.advance(TTL / 3);
     assert_eq!(lease.ended().await, EndReason::Superseded { by: Token::new(99) });

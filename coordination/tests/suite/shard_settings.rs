@@ -84,7 +84,7 @@ async fn settings_change_after_all_nodes_have_stopped() {
 async fn permanent_error_in_the_background_is_an_event() {
     for (has_leader, key) in [(false, "_locks/shard-1"), (true, "_cluster/shard-map")] {
         let store = Store::new(Memory::new());
-        store.put(key, "damaged").await.unwrap();
+        store.put(leasehold_core::Key::new(key).unwrap(), "damaged").await.unwrap();
         let node = join(&store, "a", (has_leader, 2), "2s").await.unwrap();
         let error = loop {
             if let ShardEvent::Failed(error) = next_event(&*node).await {

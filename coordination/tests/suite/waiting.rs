@@ -172,14 +172,14 @@ async fn renewal_causes_one_read_of_a_waiter() {
     let record = store.get("_locks/nightly").await.unwrap().unwrap().text().await.unwrap();
     for _ in 0..5 {
         // Like a renewal: a new version with the same holder.
-        store.put("_locks/nightly", record.as_str()).await.unwrap();
+        store.put(leasehold_core::Key::new("_locks/nightly").unwrap(), record.as_str()).await.unwrap();
         assert!((&mut waiting).now_or_never().is_none());
         assert!((&mut waiting).now_or_never().is_none());
         assert_eq!(counted.reads(), 1);
     }
     // Continuous writes do not cause continuous reads.
     for _ in 0..500 {
-        store.put("_locks/nightly", record.as_str()).await.unwrap();
+        store.put(leasehold_core::Key::new("_locks/nightly").unwrap(), record.as_str()).await.unwrap();
         assert!((&mut waiting).now_or_never().is_none());
     }
     assert!(counted.reads() <= 250);

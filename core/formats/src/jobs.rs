@@ -20,7 +20,7 @@ pub const SYNC_OF: &str = "pass-of-";
 /// All of these, and the record of a restore from a replica.
 ///
 /// Ids, roles and origins are missing, because programs write them too.
-pub const ALL: [&str; 9] = [
+pub(crate) const ALL: [&str; 9] = [
     DEFERRED,
     TRASH,
     HOT_STORE,

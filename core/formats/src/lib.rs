@@ -5,16 +5,20 @@
 //! This crate is outside of the promise of compatibility. Its formats are inside.
 
 pub mod atomic;
+mod internal_folder;
 pub mod jobs;
 mod known_key;
 pub mod locks;
 pub mod log;
 pub mod mirror;
+pub mod record;
 pub mod snapshots;
 
 use std::fmt;
 
+pub use internal_folder::InternalFolder;
 pub use known_key::KnownKey;
+pub use record::Record;
 
 /// Returns the namespace in which `key` is `name`. It is empty, or ends with a slash.
 pub fn namespace_of<'a>(key: &'a str, name: &str) -> Option<&'a str> {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Encoding, Frame, InternalFolder, KeyId};
+use super::{Encoding, Frame, KeyId};
 use crate::{Change, Error, ErrorKind, Result, Store, versioned};
 
 const FORMAT: u32 = 1;
@@ -26,7 +26,7 @@ pub struct LayerRecord {
 pub struct RecordedFrames {
     /// The layers through which any value may have been written.
     pub layers: BTreeSet<String>,
-    /// The layers whose frame each value has, because the namespace was empty before them.
+    /// The layers whose frame each value has, so that a value without it is refused.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub required: BTreeSet<String>,
     /// The check value of each key that has encrypted a value.
@@ -126,16 +126,15 @@ impl LayerRecord {
         prefixes.filter_map(|prefix| Some((prefix, self.namespaces.get(prefix)?)))
     }
 
+    /// Returns the layers of all namespaces that contain `key`.
+    pub fn layers<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a String> {
+        self.containing(key).flat_map(|(_, frames)| &frames.layers)
+    }
+
     /// Returns the innermost namespace that contains `key`, and the layers that it requires.
     pub fn required<'a>(&'a self, key: &'a str) -> (&'a str, impl Iterator<Item = &'a String>) {
         let (prefix, frames) = self.containing(key).last().unzip();
         (prefix.unwrap_or_default(), frames.into_iter().flat_map(|frames| &frames.required))
-    }
-
-    /// Returns `true` if jobs, servers and tests write `key` without the layers of the programs.
-    pub fn is_exempt(key: &str) -> bool {
-        use InternalFolder::{Conformance, Leasehold, ObjectStore, S3, Snapshots};
-        [Conformance, Leasehold, ObjectStore, S3, Snapshots].into_iter().any(|folder| folder.contains(key))
     }
 
     async fn replace(store: &Store, new: impl Fn(Self) -> Option<Self> + Sync) -> Result<Self> {

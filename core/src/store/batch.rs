@@ -54,7 +54,7 @@ impl Store {
         values: impl IntoIterator<Item = (K, B)>,
     ) -> Vec<Result<Version>> {
         let operations = values.into_iter().map(|(key, body)| {
-            let key = key.into_key()?;
+            let key = key.into_written_key()?;
             let body = body.into_body().map_err(|error| error.with_context("put", &key))?;
             Ok(Operation::Put(key, body, PutOptions::default()))
         });

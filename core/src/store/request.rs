@@ -132,8 +132,8 @@ impl<'a> IntoFuture for ConditionalGet<'a> {
 ///
 /// # Errors
 /// - [`Conflict`](crate::ErrorKind::Conflict) if the precondition does not hold.
-/// - [`InvalidInput`](crate::ErrorKind::InvalidInput) if the key is not valid, or if the value
-///   exceeds a [limit](crate::Limits).
+/// - [`InvalidInput`](crate::ErrorKind::InvalidInput) if the key is not valid or
+///   [reserved](IntoKey::into_written_key), or if the value exceeds a [limit](crate::Limits).
 /// - [`Unsupported`](crate::ErrorKind::Unsupported) if the store does not support an option.
 ///   Nothing was written.
 /// - The error of the adapter. If [`is_indeterminate`](crate::Error::is_indeterminate) returns

@@ -122,7 +122,7 @@ impl Store {
             is_expected.then(|| new.clone().map_or(Change::Delete, Change::Put))
         };
         // A swap that fails then waits for no other call.
-        self.run_update(key.into_key()?, true, &mut replace).await?;
+        self.run_update(key.into_written_key()?, true, &mut replace).await?;
         Ok(is_expected)
     }
 
@@ -172,7 +172,7 @@ impl Store {
         key: impl IntoKey + Send,
         mut change: impl FnMut(Option<Bytes>) -> Change + Send,
     ) -> Result<Option<Bytes>> {
-        self.run_update(key.into_key()?, false, &mut |current| Some(change(current))).await
+        self.run_update(key.into_written_key()?, false, &mut |current| Some(change(current))).await
     }
 
     /// Works like [`update`](Store::update), with a `change` that can fail with the caller's own
@@ -202,7 +202,7 @@ impl Store {
     ) -> Result<Option<Bytes>, E> {
         let mut failure = None;
         let mut decide = |current| change(current).map_err(|error| failure = Some(error)).ok();
-        let stored = self.run_update(key.into_key()?, false, &mut decide).await;
+        let stored = self.run_update(key.into_written_key()?, false, &mut decide).await;
         failure.map_or(Ok(stored?), Err)
     }
 
@@ -229,7 +229,7 @@ impl Store {
         key: impl IntoKey + Send,
         mut change: impl FnMut(Option<T>) -> Result<Change<T>, E> + Send,
     ) -> Result<Option<T>, E> {
-        let key = key.into_key()?;
+        let key = key.into_written_key()?;
         let context = |error: Error| error.with_context("update", &key);
         let parse = |bytes: Bytes| Json::from_bytes(&bytes).map_err(context);
         let stored = self

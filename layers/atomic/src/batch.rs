@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use leasehold_core::{
-    BatchStep, Capabilities, Environment, Error, Key, Operation, Outcome, Precondition, Result,
+    BatchStep, Capabilities, Environment, Error, Key, Operation, Outcome, Precondition, PutOptions, Result,
 };
 
 use crate::{
@@ -74,6 +74,15 @@ impl Batch {
 
     pub(crate) fn has_writes(&self) -> bool {
         self.steps.iter().any(|(_, step)| !matches!(step, BatchStep::Get(_)))
+    }
+
+    /// Returns the options for the write of the only key. They name the layers that have encoded it.
+    pub(crate) fn options(&self, base: Precondition) -> PutOptions {
+        let mut options = PutOptions::from(base);
+        if let Some((_, BatchStep::Put(_, last))) = self.steps.last() {
+            options.encoded = last.encoded;
+        }
+        options
     }
 
     pub(crate) fn has_gets(&self) -> bool {

@@ -110,4 +110,8 @@ impl Layer for Atomic {
     fn layer(self, inner: Arc<dyn StorageAdapter>) -> Arc<dyn StorageAdapter> {
         Arc::new(AtomicAdapter::new(inner, self.abort_after, self.environment))
     }
+
+    fn describe(&self) -> &'static str {
+        "atomic"
+    }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::{TryStreamExt, future::join_all};
 use leasehold_core::{
     Bytes, Environment, Error, ErrorKind, GetOptions, GetResult, Key, ListOptions, Metadata, Precondition,
-    Prefix, Result, StorageAdapter, Version,
+    Prefix, PutOptions, Result, StorageAdapter, Version,
 };
 
 use crate::{
@@ -133,7 +133,7 @@ impl Storage {
     pub(crate) async fn put_key(
         &self,
         key: &Key,
-        base: Precondition,
+        base: impl Into<PutOptions>,
         value: Value,
         intent: Option<Intent>,
     ) -> Result<Version> {

@@ -141,11 +141,12 @@ impl Writer {
             return Ok(Step::Blocked(wait));
         }
         self.storage.prepare_write().await?;
-        let verdict = match self.storage.put_key(key, states[0].base.clone(), value, None).await {
-            Ok(_) => Verdict::Committed,
-            Err(error) if error.is_lost_race() => Verdict::Contended,
-            Err(error) => Verdict::Failed(error),
-        };
+        let verdict =
+            match self.storage.put_key(key, batch.options(states[0].base.clone()), value, None).await {
+                Ok(_) => Verdict::Committed,
+                Err(error) if error.is_lost_race() => Verdict::Contended,
+                Err(error) => Verdict::Failed(error),
+            };
         Ok(Step::Tried(verdict, outcomes))
     }
 

@@ -302,7 +302,7 @@ impl Geo {
         }
         let environment = self.regions[at].1.environment().clone();
         let store = Store::new(RouteAdapter::new(adapters, patterns, reserved)).with_environment(environment);
-        Ok(MirrorStore::new(store, all_replicas, anywhere))
+        Ok(MirrorStore::new(store.combining("geo", self.regions.clone()), all_replicas, anywhere))
     }
 
     /// Checks the settings. Returns the underlying stores, the text for their records, and the

@@ -187,6 +187,7 @@ impl Migration {
             let stores = Arc::new(stores);
             let store =
                 Store::new(MigrationAdapter(stores.clone())).with_environment(new.environment().clone());
+            let store = store.combining("migration", [("old".into(), old), ("new".into(), new)]);
             Ok(MigratingStore { store, stores, end, progress: Progress::default() })
         })
     }

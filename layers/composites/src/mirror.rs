@@ -242,6 +242,8 @@ impl Mirror {
             if (1..self.replicas.len()).contains(&quorum) {
                 scope.peers = stores[1..].to_vec();
             }
+            let members =
+                Vec::from_iter(self.members()?.iter().map(|it| (it.role.to_string(), it.store.clone())));
             let Self { primary, failover_reads, read_timeout, .. } = self;
             let settings = MirrorSettings {
                 quorum,
@@ -250,7 +252,9 @@ impl Mirror {
             let (adapter, replicas) =
                 connect(&stores[0], &stores[1..].iter().collect::<Vec<_>>(), scope, settings);
             Ok(MirrorStore::new(
-                Store::new(adapter).with_environment(primary.environment().clone()),
+                Store::new(adapter)
+                    .with_environment(primary.environment().clone())
+                    .combining("mirror", members),
                 replicas,
                 None,
             ))

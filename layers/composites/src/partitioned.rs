@@ -197,6 +197,7 @@ impl Partitioned {
                 Some(segments) => format!("partitions by {segments} segments"),
             };
             let (reserved, stores) = agree_without_hiding(&members, &settings, &|_, _| false).await?;
+            let members = Vec::from_iter(members.iter().map(|it| (it.role.to_string(), it.store.clone())));
             let key = Key::new(format!("{}{TABLE_RECORD}", reserved.folder()))?;
             if stores[0].head(&key).await?.is_none() {
                 create_table(&stores, &key, segments, lease).await?;
@@ -206,7 +207,7 @@ impl Partitioned {
             let tables = Arc::new(TableReader::open(stores, key, attributes.clone()).await?);
             let adapter =
                 PartitionedAdapter { tables: tables.clone(), reserved: reserved.clone(), attributes };
-            let store = Store::new(adapter).with_environment(environment);
+            let store = Store::new(adapter).with_environment(environment).combining("partitions", members);
             Ok(PartitionedStore { store, tables, reserved, min_wait, progress: Progress::default() })
         })
     }

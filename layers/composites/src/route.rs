@@ -117,14 +117,23 @@ impl Route {
                 agree_without_hiding(&members(&self.stores), &self.settings(), &is_hidden).await?;
             let environment = self.stores[0].environment().clone();
             let stores = stores.iter().map(|store| store.adapter().clone()).collect();
-            let adapter = RouteAdapter::new(stores, self.patterns, reserved);
-            Ok(Store::new(adapter).with_environment(environment))
+            let members =
+                (1..self.stores.len()).chain([0]).map(|index| (self.role(index), self.stores[index].clone()));
+            let adapter = RouteAdapter::new(stores, self.patterns.clone(), reserved);
+            Ok(Store::new(adapter).with_environment(environment).combining("route", members))
         })
     }
 
     /// Returns the index of the store that has `key`.
     fn index(&self, key: &Key) -> usize {
         self.patterns.get(key).copied().unwrap_or(0)
+    }
+
+    /// Returns the keys of the store at `index`, as its level names them.
+    fn role(&self, index: usize) -> String {
+        let patterns =
+            self.patterns.iter().filter(|(_, it)| **it == index).map(|(pattern, _)| pattern.to_string());
+        Vec::from_iter(patterns.chain((index == 0).then(|| "other keys".to_owned()))).join(", ")
     }
 
     /// Returns `true` if the route has no patterns.

@@ -220,6 +220,7 @@ impl Tiered {
             let tiers = Tiers::new(stores[0].clone(), stores[1].clone(), reserved, self.policy);
             let tiers = Arc::new(Tiers { hot_parts: self.hot_parts, ..tiers });
             let store = Store::new(TieredAdapter(tiers.clone())).with_environment(tiers.environment.clone());
+            let store = store.combining("tiered", [("hot".into(), self.hot), ("cold".into(), self.cold)]);
             Ok(TieredStore { store, tiers, log: Progress::default() })
         })
     }

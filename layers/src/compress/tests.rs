@@ -54,7 +54,7 @@ async fn records_of_locks_and_sequences_stay_plain() {
         ("_cluster/logs/a/b", 5000, false),
     ] {
         let value = Bytes::from(vec![b'a'; size]);
-        test.store.put(key, value.clone()).await.unwrap();
+        test.store.put(Key::new(key).unwrap(), value.clone()).await.unwrap();
         assert_eq!(test.stored(key).await == value, is_plain, "{key}: {size} bytes");
     }
 }

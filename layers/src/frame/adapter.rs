@@ -1,14 +1,12 @@
 //! The adapter that stores values as frames.
 
-use std::{
-    fmt,
-    sync::{Arc, atomic::AtomicBool},
-};
+use std::{fmt, future::ready, sync::Arc};
 
+use futures_util::stream::{StreamExt, TryStreamExt};
 use leasehold_core::{
-    Backoff, BatchOptions, Body, Capabilities, Capability, Environment, GetOptions, GetResult, Key, Limits,
-    Metadata, Operation, Outcome, PutOptions, Result, StorageAdapter, Version, async_trait, forward_calls,
-    increment_with_cas,
+    Backoff, BatchOptions, Body, BoxStream, Capabilities, Capability, Entry, Environment, GetOptions,
+    GetResult, Key, Limits, ListOptions, Metadata, Operation, Outcome, PutOptions, Result, StorageAdapter,
+    Version, async_trait, forward_calls, increment_with_cas, safety::LayerRecord,
 };
 
 use super::FrameCodec;
@@ -21,13 +19,14 @@ pub(crate) struct FramedAdapter<C> {
     pub(super) inner: Arc<dyn StorageAdapter>,
     /// The capabilities of the inner adapter.
     pub(super) inner_capabilities: Capabilities,
-    pub(super) is_announced: Arc<AtomicBool>,
+    /// The [check value](FrameCodec::key_check) of the codec.
+    pub(super) key_check: Option<u64>,
 }
 
 impl<C: FrameCodec> FramedAdapter<C> {
     pub(crate) fn new(frame_codec: C, environment: Environment, inner: Arc<dyn StorageAdapter>) -> Self {
         let inner_capabilities = inner.capabilities();
-        Self { frame_codec, environment, inner, inner_capabilities, is_announced: Arc::default() }
+        Self { key_check: frame_codec.key_check(), frame_codec, environment, inner, inner_capabilities }
     }
 
     /// Returns the size of the largest value whose frame fits into the inner adapter.
@@ -54,7 +53,7 @@ impl<C> fmt::Display for FramedAdapter<C> {
 #[async_trait]
 #[deny(clippy::missing_trait_methods)]
 impl<C: FrameCodec> StorageAdapter for FramedAdapter<C> {
-    forward_calls!([delete, list, list_level, accepts_conditions, flush, watch, process_registry, backend_of] to self.inner);
+    forward_calls!([delete, list_level, accepts_conditions, flush, watch, process_registry, backend_of] to self.inner);
 
     fn capabilities(&self) -> Capabilities {
         let stored = self.inner_capabilities.limits();
@@ -81,6 +80,11 @@ impl<C: FrameCodec> StorageAdapter for FramedAdapter<C> {
         let with_context = |error: leasehold_core::Error| error.with_context("put", key).with_store(self);
         let (framed, options) = self.encode_put(key, body, options).await.map_err(with_context)?;
         self.inner.put(key, framed, options).await.map_err(with_context)
+    }
+
+    /// Omits the record of the layers. It is plain text, so a read through this layer could fail.
+    fn list(&self, options: ListOptions) -> BoxStream<'static, Result<Entry>> {
+        self.inner.list(options).try_filter(|entry| ready(entry.key.as_str() != LayerRecord::KEY)).boxed()
     }
 
     async fn increment(&self, key: &Key, delta: i64) -> Result<i64> {

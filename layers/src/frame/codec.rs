@@ -6,6 +6,7 @@ use leasehold_core::{
     Attributes, Key, Result,
     safety::{Frame, InternalFolder},
 };
+use leasehold_formats::record::{Layers, Record};
 
 use super::{
     NO_CODEC_HEADER,
@@ -53,8 +54,8 @@ pub(crate) trait FrameCodec: Clone + fmt::Debug + Send + Sync + 'static {
     /// Returns the form that new values receive.
     fn frame(&self) -> Frame;
 
-    /// Returns the key that the layer reads before its first put, for the checks of the store.
-    fn announcement(&self) -> Option<Key> {
+    /// Returns the check value of the key that encrypts, if the layer has one.
+    fn key_check(&self) -> Option<u64> {
         None
     }
 
@@ -119,7 +120,7 @@ impl Threshold {
     pub(crate) fn min_size_of(self, key: &Key) -> usize {
         if !InternalFolder::is_coordination(key) {
             self.min_size
-        } else if InternalFolder::Locks.contains(key) || key.contains("_cluster/ids/") {
+        } else if Record::any(key, |rules| rules.layers == Layers::Uncompressed) {
             usize::MAX
         } else {
             self.min_size.max(Self::DEFAULT.min_size)

@@ -1,11 +1,8 @@
 //! Encodes values for the store: unchanged, as one frame, or as a stream of chunks.
 
-use std::sync::atomic::Ordering;
-
 use futures_util::stream::{self, StreamExt};
 use leasehold_core::{
-    Attributes, Body, BoxStream, Bytes, Error, GetOptions, Key, PutOptions, Result, StorageAdapter,
-    check_size,
+    Attributes, Body, BoxStream, Bytes, Error, Key, PutOptions, Result, StorageAdapter, check_size,
 };
 
 use super::{
@@ -25,13 +22,7 @@ impl<C: FrameCodec> FramedAdapter<C> {
     ) -> Result<(Body, PutOptions)> {
         self.capabilities().check_put(&options)?;
         check_limit(body.size().unwrap_or(0), self.max_value_bytes())?;
-        if !self.is_announced.load(Ordering::Acquire) {
-            if let Some(announcement) = self.frame_codec.announcement() {
-                // The put itself reports a store that fails.
-                _ = self.inner.get(&announcement, GetOptions::default()).await;
-            }
-            self.is_announced.store(true, Ordering::Release);
-        }
+        options.encoded.add(self.frame_codec.frame(), self.key_check);
         let (frame, attributes) = self.start_frame(key, options.attributes)?;
         options.attributes = attributes;
         let expected_len = body.size();

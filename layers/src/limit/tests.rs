@@ -3,7 +3,7 @@ use futures_util::{
     future::{join, join_all},
 };
 use leasehold_core::{
-    Capabilities, Capability, Entry, ListOptions, Middleware, Store, async_trait, list_with_sizes,
+    Capabilities, Capability, Entry, Key, ListOptions, Middleware, Store, async_trait, list_with_sizes,
 };
 use leasehold_memory::Memory;
 
@@ -134,17 +134,20 @@ async fn call_that_is_not_polled_stops_no_other() {
 async fn name_of_a_lock_does_not_escape_the_limits() {
     let limited = |limit: Limit| Store::new(Memory::new()).layer(limit.max_wait(Duration::from_millis(1)));
     let store = limited(Limit::new().per_second(1, 1));
-    store.put("_locks/a", "v").await.unwrap();
+    store.put(Key::new("_locks/a").unwrap(), "v").await.unwrap();
     for key in ["_locks/a", "k"] {
-        assert_eq!(store.put(key, "v").await.unwrap_err().kind(), ErrorKind::Throttled);
+        assert_eq!(store.put(Key::new(key).unwrap(), "v").await.unwrap_err().kind(), ErrorKind::Throttled);
     }
 
     let store = limited(Limit::new().max_concurrent(1));
     let endless = || leasehold_core::Body::from_stream(stream::pending().boxed(), None);
-    let mut first = store.put("_locks/a", endless()).into_future();
+    let mut first = store.put(Key::new("_locks/a").unwrap(), endless()).into_future();
     assert!(futures_util::FutureExt::now_or_never(&mut first).is_none());
-    assert_eq!(store.put("_locks/b", endless()).await.unwrap_err().kind(), ErrorKind::Throttled);
-    store.put("_locks/b", "v").await.unwrap();
+    assert_eq!(
+        store.put(Key::new("_locks/b").unwrap(), endless()).await.unwrap_err().kind(),
+        ErrorKind::Throttled
+    );
+    store.put(Key::new("_locks/b").unwrap(), "v").await.unwrap();
 }
 
 #[tokio::test]
@@ -155,6 +158,7 @@ async fn renewals_do_not_wait_behind_requests_for_locks() {
     store.head("_locks/job").await.unwrap();
     assert_eq!(store.head("_locks/job").await.unwrap_err().kind(), ErrorKind::Throttled);
     for key in ["_locks/lease", "_locks/.sessions/id"] {
+        let key = &Key::new(key).unwrap();
         let version = inner.put(key, "first").await.unwrap();
         let version = store.put(key, "second").if_match(version).await.unwrap();
         assert_eq!(store.put(key, "third").if_match(version).await.unwrap_err().kind(), ErrorKind::Throttled);
@@ -170,6 +174,7 @@ async fn calls_in_two_minutes(loads: &[(&str, Priority)]) -> Vec<u32> {
     let inner = Store::new(Memory::new());
     let store = inner.clone().layer(limit.with_environment(environment.clone()));
     let repeat = async |&(key, priority): &(&str, Priority)| {
+        let key = &Key::new(key).unwrap();
         let (mut version, mut calls) = (inner.put(key, "").await.unwrap(), 0);
         while environment.clock.monotonic() < Duration::from_secs(120) {
             match priority {

@@ -1,38 +1,15 @@
 //! Decides which keys are saved, and how each is restored.
 
-use leasehold_coordination::{SequenceRecord, records::SHARD_COUNTS};
+use leasehold_coordination::SequenceRecord;
 use leasehold_core::{
     Error, Key, Result, Store,
     safety::{Frame, InternalFolder, Origin, SNAPSHOT_HISTORY},
 };
-use leasehold_formats::{atomic, namespace_of};
+use leasehold_formats::{Record, atomic, namespace_of, record::Backup};
 use leasehold_log::backup::LogKey;
 
 use crate::source::if_readable;
 
-/// The record that ties the data of shards on the hosts to one store of a cluster.
-const CLUSTER_ID: &str = "_cluster/shard-data-id";
-/// The start of the records with the locations of this data.
-const LOCATIONS: &str = leasehold_coordination::records::SHARD_DATA;
-/// The names below `_cluster/` that Leasehold uses, besides those of the records above.
-const CLUSTER_RECORDS: [&str; 16] = [
-    "atomic",
-    "barriers",
-    "blocks",
-    "commits",
-    "counter-floors",
-    "counters",
-    "elections",
-    "ids",
-    "latches",
-    "logs",
-    "lost-shard-data",
-    "members",
-    "requests",
-    "shard-data-gates",
-    "shard-map",
-    "topology",
-];
 /// The start of each record of a lock.
 const LOCK_START: &[u8] = b"{\"format\":";
 
@@ -41,8 +18,8 @@ const LOCK_START: &[u8] = b"{\"format\":";
 pub(crate) enum KeyKind {
     /// A value that is saved and restored as it is.
     Value,
-    /// A key in a folder of an application that is named `_locks` or `_cluster`, or else a lock in
-    /// a namespace. It is saved unless it [is a lock](is_lock).
+    /// A key in a folder of an application that is named `_locks`, or else a lock in a namespace.
+    /// It is saved unless it [is a lock](is_lock).
     ValueOrLock,
     /// The state of ids or of a counter. A restore makes it skip numbers.
     Sequence(SequenceRecord),
@@ -62,9 +39,8 @@ pub(crate) enum KeyKind {
 
 impl KeyKind {
     pub(crate) fn of(key: &str) -> Self {
-        use InternalFolder::{Conformance, Leasehold, ObjectStore, Snapshots};
-        // In a namespace, these folders belong to a store of their own, which is saved whole.
-        if matches!(InternalFolder::at_root(key), Some(Conformance | Leasehold | ObjectStore | Snapshots)) {
+        let Some((outer, record)) = Record::of(key) else { return Self::Value };
+        if outer.is_empty() && record.rules().backup == Backup::OfNamespace {
             return Self::Excluded;
         }
         match LogKey::parse(key) {
@@ -73,18 +49,14 @@ impl KeyKind {
             Some((_, LogKey::Other)) => return Self::Excluded,
             None => {}
         }
-        let Some(namespace) = SequenceRecord::namespace_of(key) else { return Self::Value };
-        match &key[namespace.len()..] {
-            CLUSTER_ID => Self::ClusterId,
-            SHARD_COUNTS => Self::ShardCounts,
-            record if record.starts_with(LOCATIONS) => Self::Location,
-            _ if let Some(sequence) = SequenceRecord::at(key) => Self::Sequence(sequence),
-            _ if namespace.is_empty() || InternalFolder::of(namespace).is_some() => Self::Excluded,
-            record => match Vec::from_iter(record.splitn(3, '/'))[..] {
-                ["_cluster", name, ..] if CLUSTER_RECORDS.contains(&name) => Self::Excluded,
-                ["_locks", name, _] if name.starts_with('.') => Self::Excluded,
-                _ => Self::ValueOrLock,
-            },
+        let is_state = |(_, it): &(_, Record)| matches!(it.rules().backup, Backup::Merged | Backup::LeftOut);
+        match Record::all(key).find(is_state) {
+            None => Self::Value,
+            Some((_, Record::ClusterId)) => Self::ClusterId,
+            Some((_, Record::ShardCounts)) => Self::ShardCounts,
+            Some((_, Record::ShardLocation)) => Self::Location,
+            Some((namespace, Record::Lock)) if !outer.is_empty() && namespace == outer => Self::ValueOrLock,
+            Some(_) => SequenceRecord::at(key).map_or(Self::Excluded, Self::Sequence),
         }
     }
 

@@ -79,8 +79,11 @@ impl RecordRestore<'_> {
                 && SequenceRecord::namespace_shown_by(&value.key).is_some()
                 && KeyKind::of(&value.key) != KeyKind::LogSegment
         };
+        let is_of_program = move |key: &str| {
+            is_record(key) && matches!(KeyKind::of(key), KeyKind::Value | KeyKind::ValueOrLock)
+        };
         let saved = read_index(self.repository, snapshot)
-            .try_filter(|value| ready(KeyKind::of(&value.key) != KeyKind::ValueOrLock))
+            .try_filter(move |value| ready(!is_of_program(&value.key)))
             .try_filter(|value| ready(!is_opaque_record(&value.key, value.frame)))
             .try_filter(move |value| ready(is_record(&value.key) || is_trace(value)));
         let stored =

@@ -86,7 +86,8 @@ impl Operation for SetReplicas {
         {
             replicas.push(Replica { role, store: store.map(|store| store.to_string()), is_new });
         }
-        if let Some(index) = exposing_members(&stack).into_iter().find(|index| change.is_new[index - 1]) {
+        if let Some(index) = exposing_members(&stack).await.into_iter().find(|index| change.is_new[index - 1])
+        {
             return Err(refuse_plain_text(stack.members()[index].1));
         }
         cx.note(&format!(

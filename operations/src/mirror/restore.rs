@@ -88,7 +88,9 @@ impl Operation for RestoreMirror {
             warn_of_writes_of_clone(cx, replica).await;
         }
         let encrypts = |url: &String| Stack::from_url(url).is_ok_and(|it| it.encrypts());
-        if !decrypts(&plan.stack) && (plan.stack.encrypts() || plan.request.replicas.iter().any(encrypts)) {
+        if !decrypts(&plan.stack).await
+            && (plan.stack.encrypts() || plan.request.replicas.iter().any(encrypts))
+        {
             warn_of_plain_text(cx, "the new store");
         }
         if plan.stack.has_atomic() {

@@ -81,7 +81,9 @@ impl Operation for Save {
         let repository = SnapshotRepository::new(repository)?;
         let name = self.name.clone().unwrap_or_else(|| name_of(&stack, &source.store));
         // A refusal would stop the backups that an earlier release has started.
-        if exposes(&stack, &repository_stack) && !has_plain_values(&repository, &source.store, &name).await? {
+        if exposes(&stack, &repository_stack).await
+            && !has_plain_values(&repository, &source.store, &name).await?
+        {
             return Err(refuse_plain_text(&repository_stack));
         }
         let full = self.full || may_lack_cold_data(&repository_stack).await?;

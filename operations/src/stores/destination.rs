@@ -8,7 +8,11 @@ use leasehold_core::{
 use leasehold_memory::Memory;
 use leasehold_stack::{Stack, merge_regions, open_stand_in};
 
-use super::{open::open_or_create, paths::check_new_paths, roles::refuse_uncombined};
+use super::{
+    open::{open_or_create, protected},
+    paths::check_new_paths,
+    roles::refuse_uncombined,
+};
 use crate::Context;
 
 /// Opens a store, and creates it if it is missing. A dry run receives an empty store instead.
@@ -33,7 +37,7 @@ pub async fn open_destination(cx: &Context, url: &str) -> Result<Store> {
 
 /// Works like [`open_destination`], but never creates a store.
 pub async fn open_existing_destination(cx: &Context, stack: &Stack) -> Result<Store> {
-    let stack = stack.clone().without_replica_reads();
+    let stack = protected(stack.clone().without_replica_reads());
     if cx.is_dry_run() {
         refuse_uncombined(&stack).await?;
         return Ok(stack.open().await?.store);

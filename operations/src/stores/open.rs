@@ -4,7 +4,7 @@ use std::{path::Path, time::Duration};
 
 use futures_util::StreamExt;
 use leasehold_core::{Error, ErrorKind, Result, Store};
-use leasehold_stack::{OpenStack, Stack};
+use leasehold_stack::{Frames, OpenStack, Stack, checking_frames};
 use tokio::time;
 
 use super::{
@@ -30,9 +30,14 @@ pub fn shared_stack(url: &str) -> Result<Stack> {
     Ok(stack)
 }
 
+/// Lets `stack` replace no encrypted or verified value by a plain one.
+pub fn protected(stack: Stack) -> Stack {
+    checking_frames(stack, Frames::Protected)
+}
+
 /// Opens an existing store.
 pub async fn open_existing(cx: &Context, url: &str) -> Result<Store> {
-    Ok(cx.register(Stack::from_url(url)?.open_existing().await?).store)
+    Ok(cx.register(protected(Stack::from_url(url)?).open_existing().await?).store)
 }
 
 /// Opens an existing store, and shows its stubs and tombstones as they are stored.
@@ -45,7 +50,7 @@ pub async fn open_as_member(cx: &Context, stack: &Stack) -> Result<Store> {
 /// # Errors
 /// Refuses a directory that contains other files: the keys of values could be their names.
 pub async fn open_or_create(cx: &Context, stack: &Stack) -> Result<Store> {
-    match stack.open_existing().await {
+    match protected(stack.clone()).open_existing().await {
         Err(error) if error.kind() == ErrorKind::StoreNotFound => {
             create_in_empty_directories(cx, stack).await
         }

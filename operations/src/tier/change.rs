@@ -87,7 +87,7 @@ impl Operation for MoveTier {
         let old = open_tier(&from, false).await?.expect("a missing store is an error");
         refuse_read_only(cx, &stack)?;
         let pair = Pair::open(members(&stack)?, [true, false]).await?;
-        if exposes(&from, &pair.hot.0) && !stack.has_own_encryption() {
+        if exposes(&from, &pair.hot.0).await && !stack.has_own_encryption() {
             return Err(refuse_plain_text(&pair.hot.0));
         }
         Goal::MoveFrom(old.store).plan(cx, stack, pair).await
@@ -103,7 +103,7 @@ impl Operation for RecoverTier {
             (Stack::from_url(&self.url)?, self.cold.as_deref().map(Stack::from_url).transpose()?);
         let members = cold.as_ref().map_or_else(|| members(&stack), |cold| Ok([&stack, cold]))?;
         let pair = Pair::open(members, [true, self.cold_is_lost]).await?;
-        if self.cold_is_lost && !exposing_members(&stack).is_empty() {
+        if self.cold_is_lost && !exposing_members(&stack).await.is_empty() {
             return Err(refuse_plain_text(&pair.cold.0));
         }
         let (read_only, force) = (self.read_only || cold.is_some(), self.force);

@@ -6,6 +6,7 @@ use leasehold_core::{
 };
 
 use super::{Stack, settings::LayerSettings, source::Source};
+use crate::guard::{Frames, Named};
 
 impl Stack {
     /// Replaces an environment variable for the stores of this stack on S3, R2 and PostgreSQL.
@@ -88,7 +89,7 @@ impl Stack {
     /// Makes `store` refuse writes if this stack does.
     pub(super) fn restrict(&self, store: Store) -> Store {
         match &self.no_writes {
-            Some(no_writes) => store.layer(no_writes.clone().into_layer()),
+            Some(no_writes) => store.layer(Named("", no_writes.clone().into_layer())),
             None => store,
         }
     }
@@ -99,6 +100,11 @@ impl Stack {
             member.change_all(change);
         }
     }
+}
+
+/// Lets `stack` refuse these `frames` of recorded layers, as the command and Python do.
+pub fn checking_frames(stack: Stack, frames: Frames) -> Stack {
+    Stack { frames, ..stack }
 }
 
 /// Makes an open `store` refuse the writes of callers, and keeps its capabilities.

@@ -4,11 +4,13 @@ use std::{cell::RefCell, collections::HashMap};
 
 use leasehold_core::{
     Body, DeleteOptions, GetOptions, GetResult, Key, Metadata, Middleware, Precondition, PutOptions, Result,
-    StorageAdapter, Store, Version, async_trait, safety::InternalFolder,
+    StorageAdapter, Store, Version, async_trait,
+    safety::{InternalFolder, Record},
 };
 use leasehold_memory::Memory;
 
 use super::direct::NoWrites;
+use crate::guard::Named;
 
 tokio::task_local! {
     /// The records that the current dry run has written, by the name of their store.
@@ -31,7 +33,8 @@ pub(super) fn divert_records(url: &str, store: Store) -> Store {
     match RECORDS.try_with(find) {
         // Each store in memory is new, and all have the same name.
         Ok(records) if url != "mem:" => {
-            store.layer(NoWrites("a dry run cannot write").into_layer()).layer(Diverted(records).into_layer())
+            let store = store.layer(Named("", NoWrites("a dry run cannot write").into_layer()));
+            store.layer(Named("", Diverted(records).into_layer()))
         }
         _ => store,
     }
@@ -97,5 +100,5 @@ fn is_record(key: &Key) -> bool {
 
 /// Returns `true` for cached cold values. They can be large, and their cache warns of a refusal.
 fn is_promoted(key: &Key) -> bool {
-    key.contains("_leasehold/promoted/")
+    Record::ColdCache.matches(key)
 }

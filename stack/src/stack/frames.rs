@@ -1,12 +1,14 @@
 //! Compares the layers of a stack with those that its store has recorded.
 
+use std::sync::Arc;
+
 use leasehold_core::{
     Error, Result,
-    safety::{FENCED_PREFIX, Frame, KeyId, LayerRecord},
+    safety::{FENCED_PREFIX, Frame, KeyId},
 };
 
 use super::{OpenStack, Stack, settings::LayerSettings};
-use crate::url::OwnLayers;
+use crate::guard::OwnLayers;
 
 impl Stack {
     /// Checks that the value of `key`, as this stack has returned it, is fit for a user.
@@ -15,12 +17,8 @@ impl Stack {
     ///
     /// # Errors
     /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the value has the
-    /// header of a fenced store, or the frame of a layer that the store has recorded and this stack
-    /// lacks.
-    ///
-    /// # Cost
-    /// No request, unless the value starts like a frame. Then the store is opened for one read.
-    pub async fn check_value(&self, key: &str, start: &[u8]) -> Result<()> {
+    /// header of a fenced store, or the frame of a layer that this stack lacks.
+    pub fn check_value(&self, key: &str, start: &[u8]) -> Result<()> {
         if start.starts_with(FENCED_PREFIX.as_bytes()) {
             return Err(Error::invalid_input(format!(
                 "{key:?} is a fenced value, which only the holder of its lock may change; read it with `leasehold \
@@ -33,12 +31,6 @@ impl Stack {
         else {
             return Ok(());
         };
-        let below = self.below_all_layers().without_writes();
-        let below = Box::pin(below.open_as_member()).await?.store;
-        let (record, stored_key) = (Box::pin(LayerRecord::read(&below)).await?, self.key_prefix() + key);
-        if !record.containing(&stored_key).any(|(_, frames)| frames.layers.contains(layer)) {
-            return Ok(());
-        }
         Err(Error::invalid_input(format!(
             "{key:?} was written through the layer {layer}; use the stack file that has it (`leasehold get --raw` \
              prints the stored bytes)"
@@ -64,6 +56,9 @@ impl Stack {
                 let check = |id| Some((KeyId::new(id)?, ring.fingerprint(id)?));
                 own.keys = ring.ids().filter_map(check).collect();
                 own.frames.keys.extend(own.keys.first().cloned());
+                if let Some((prefix, add)) = self.decoder() {
+                    own.decoder = Some(Arc::new(move |store| Ok((add(store)?, prefix.len()))));
+                }
             }
         }
         Ok(own)

@@ -33,7 +33,7 @@ impl Stack {
         Ok(())
     }
 
-    /// Returns the stores that this stack combines, each with its [role](super::MemberStore::role).
+    /// Returns the stores that this stack combines, each with its [role](leasehold_core::MemberStore::role).
     ///
     /// Returns nothing for a single store.
     pub fn members(&self) -> Vec<(String, &Self)> {
@@ -102,7 +102,7 @@ impl Stack {
 /// # Errors
 /// The errors of [`Stack::open`].
 pub async fn open_to_serve(stack: &Stack) -> Result<OpenStack> {
-    let opened = stack.build().await?.open_without_role(IfMissing::Fail, true).await;
+    let opened = stack.build().await?.open_without_role(IfMissing::Fail, stack.frames).await;
     opened.map_err(|error| stack.advise_creation(error))
 }
 

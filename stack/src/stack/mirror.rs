@@ -91,13 +91,13 @@ impl Stack {
         self.layers.iter().filter_map(prefix).collect()
     }
 
-    /// Lets `stores` read through the layers of this stack that detect damage or change keys.
-    fn declare_layers(&self, stores: CopiedStores) -> CopiedStores {
+    /// Returns the layers of this stack that detect damage or change keys, and their prefix.
+    pub(super) fn decoder(&self) -> Option<(String, impl Fn(Store) -> Result<Store> + Send + Sync + use<>)> {
         // A value of `Atomic` cannot be read in one underlying store alone.
         let layers = self.layers.iter().take_while(|(_, layer)| !matches!(layer, LayerSettings::Atomic(_)));
         let above = Self { layers: layers.cloned().collect(), ..self.clone() };
         if above.changing_layers().is_empty() {
-            return stores;
+            return None;
         }
         let (prefix, encrypt) = (above.key_prefix(), OnceLock::new());
         let add = move |store: Store| -> Result<Store> {
@@ -113,6 +113,12 @@ impl Stack {
                 })
             })
         };
+        Some((prefix, add))
+    }
+
+    /// Lets `stores` read through these layers.
+    fn declare_layers(&self, stores: CopiedStores) -> CopiedStores {
+        let Some((prefix, add)) = self.decoder() else { return stores };
         match stores {
             CopiedStores::Mirror(mirror) => CopiedStores::Mirror(mirror.layers_above(&prefix, add)),
             CopiedStores::Geo(geo) => CopiedStores::Geo(geo.layers_above(&prefix, add)),
@@ -341,14 +347,6 @@ impl ReplicatedSource {
     pub(super) fn disable_failover(&mut self) {
         if let Kind::Mirror { failover_reads, .. } = &mut self.kind {
             *failover_reads = false;
-        }
-    }
-
-    /// Returns the name of the level.
-    pub(super) fn name(&self) -> &'static str {
-        match self.kind {
-            Kind::Mirror { .. } => "mirror",
-            Kind::Geo { .. } => "geo",
         }
     }
 

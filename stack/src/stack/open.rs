@@ -3,11 +3,10 @@
 use std::{mem, sync::Arc};
 
 use leasehold_composites::{Migration, Partitioned, Route, Tiered};
-use leasehold_core::{BoxFuture, Capabilities, Capability, Error, ErrorKind, Result, Store};
+use leasehold_core::{BoxFuture, Error, ErrorKind, Result, Store};
 
 use super::{
-    Level, MemberStore, OpenStack, Stack,
-    bucket_member::without_announcement,
+    OpenStack, Stack,
     build::AddLayer,
     dry_run::divert_records,
     error::{at_line, in_file, redact_keys},
@@ -16,7 +15,10 @@ use super::{
     settings::LayerSettings,
     source::{Source, TieredSource},
 };
-use crate::url::{FrameGuard, IfMissing, OwnLayers, RoleChecks};
+use crate::{
+    guard::{Frames, Guard, Handle, OwnLayers, Roles},
+    url::IfMissing,
+};
 
 /// The layers that change the key or the content of what is stored.
 pub(super) const CHANGING_LAYERS: [&str; 4] = ["compress", "encrypt", "namespace", "verify"];
@@ -39,23 +41,19 @@ struct BuiltLayers {
 }
 
 impl BuiltLayers {
-    fn has_frames(&self) -> bool {
-        !self.own.frames.layers.is_empty()
-    }
-
     /// Lets the namespaces of `stack` follow the roles that were recorded through the layers below
     /// them, and those of the namespaces around them.
-    fn with_checks_below_namespaces(mut self, stack: &Stack, checks: &RoleChecks) -> Self {
+    fn with_checks_below_namespaces(mut self, stack: &Stack, guard: &Arc<Guard>) -> Self {
         let mut hides_role = false;
         for ((name, add_layer), (_, settings)) in self.named.iter_mut().zip(&stack.layers) {
             hides_role |= matches!(*name, "encrypt" | "verify");
             let LayerSettings::Namespace(settings) = settings else { continue };
-            let (checks, name) = (checks.clone(), settings.name.clone());
+            let (guard, name) = (guard.clone(), settings.name.clone());
             let needs_checks = mem::replace(&mut hides_role, true);
             *add_layer = Box::new(move |mut store| {
                 for (index, segment) in name.split('/').enumerate() {
                     if needs_checks || index > 0 {
-                        store = checks.add_above_layers(store);
+                        store = guard.add_above_layers(store);
                     }
                     store = store.namespace(segment).expect("the layer has accepted the name");
                 }
@@ -94,22 +92,23 @@ impl Stack {
 impl<'a> BuiltStack<'a> {
     /// Opens the stack as part of a combined store.
     pub(super) fn open(self, if_missing: IfMissing) -> BoxFuture<'a, Result<OpenStack>> {
-        self.open_without_role(if_missing, false)
+        self.open_without_role(if_missing, Frames::Unchecked)
     }
 
-    /// Works like [`open`](Self::open). With `checks_puts`, values need the recorded frames.
+    /// Works like [`open`](Self::open). It also checks `frames`.
     pub(super) fn open_without_role(
         self,
         if_missing: IfMissing,
-        checks_puts: bool,
+        frames: Frames,
     ) -> BoxFuture<'a, Result<OpenStack>> {
         Box::pin(async move {
             let (mut source, holder) = open_source(self.stack, self.members, if_missing).await?;
-            if let Source::Url(url) = &self.stack.source {
-                source.store = without_announcement(url, source.store);
-            }
-            if !self.stack.is_in_memory() && (checks_puts || holder.is_some() || self.layers.has_frames()) {
-                source.guard_frames(holder, &self.layers, checks_puts);
+            // The guard also ends the announcement of a combined store, which saves a bucket a request.
+            let is_needed = holder.is_some() || source.store.capabilities().has_single_puts();
+            if !self.stack.is_in_memory()
+                && (is_needed || frames > Frames::Unchecked || self.layers.own.has_layers())
+            {
+                source.guard(holder, Handle { roles: Roles::Ignored, frames, own: self.layers.own.clone() });
             }
             // The guards are below that layer.
             source.guards.retain(|_| !self.stack.is_read_only());
@@ -127,11 +126,13 @@ impl<'a> BuiltStack<'a> {
             // layers.
             let changes_records = self.layers.named.iter().any(|(name, _)| CHANGING_LAYERS.contains(name));
             let (mut stack, holder) = open_source(self.stack, self.members, if_missing).await?;
-            let checks = RoleChecks::new(holder.is_some(), stack.guard_frames(holder, &self.layers, true));
-            stack.store = checks.add_to(stack.store);
-            let mut stack = stack.add_layers(self.layers.with_checks_below_namespaces(self.stack, &checks));
+            let guard = stack.guard(
+                holder,
+                Handle { roles: Roles::All, frames: self.stack.frames, own: self.layers.own.clone() },
+            );
+            let mut stack = stack.add_layers(self.layers.with_checks_below_namespaces(self.stack, &guard));
             if changes_records {
-                stack.store = checks.add_above_layers(stack.store);
+                stack.store = guard.add_above_layers(stack.store);
             }
             Ok(stack)
         })
@@ -139,14 +140,14 @@ impl<'a> BuiltStack<'a> {
 
     /// Adds the layers to `store`, which takes the place of the store of this stack.
     pub(super) fn over(self, store: Store) -> OpenStack {
-        OpenStack::single(store).add_layers(self.layers)
+        OpenStack::new(store).add_layers(self.layers)
     }
 
     /// Works like [`over`](Self::over), with the checks of [`open`](Self::open).
     pub(super) fn over_member(self, store: Store) -> OpenStack {
-        let mut source = OpenStack::single(store);
-        if self.layers.has_frames() {
-            source.guard_frames(None, &self.layers, false);
+        let mut source = OpenStack::new(store);
+        if self.layers.own.has_layers() {
+            source.guard(None, Handle { own: self.layers.own.clone(), ..Handle::default() });
         }
         source.add_layers_of_member(self.stack, self.layers)
     }
@@ -188,7 +189,7 @@ async fn combine_members(
     let opened = match &stack.source {
         Source::Url(url) => {
             let store = crate::url::open_url(url, if_missing, &stack.variables).await?;
-            OpenStack::single(stack.restrict(divert_records(url, store)))
+            OpenStack::new(stack.restrict(divert_records(url, store)))
         }
         Source::Route(entries) => {
             let mut route = Route::new(stores.last().expect("a list has at least two stores").clone());
@@ -197,18 +198,18 @@ async fn combine_members(
                     route = route.keys(pattern, store.clone())?;
                 }
             }
-            combine("route", route.open().await?, members)
+            combine(route.open().await?, members)
         }
         Source::Tiered(settings) => {
             let tiered = settings.combine(stores[0].clone(), stores[1].clone());
             let tiered = tiered.hot_parts(parts.clone()).open().await?;
-            let mut stack = combine("tiered", tiered.store().clone(), members);
+            let mut stack = combine(tiered.store().clone(), members);
             stack.tiered.push(tiered);
             stack
         }
         Source::Migration(_) => {
             let migration = Migration::new(stores[0].clone(), stores[1].clone()).open().await?;
-            combine("migration", migration.store().clone(), members)
+            combine(migration.store().clone(), members)
         }
         Source::Replicated(source) => {
             let mirror = stack.copied_stores(&stores)?.with_parts_of(&members).open().await?;
@@ -216,7 +217,7 @@ async fn combine_members(
                 true => mirror.store().clone().with_moments_of(&stores[0]),
                 false => mirror.store().clone(),
             };
-            let mut stack = combine(source.name(), store, members);
+            let mut stack = combine(store, members);
             stack.mirrors.push(mirror);
             stack
         }
@@ -227,7 +228,7 @@ async fn combine_members(
                 partitioned = partitioned.segments(segments);
             }
             let partitioned = partitioned.open().await?;
-            let mut stack = combine("partitions", partitioned.store().clone(), members);
+            let mut stack = combine(partitioned.store().clone(), members);
             stack.partitioned.push(partitioned);
             stack
         }
@@ -270,29 +271,24 @@ impl TieredSource {
     }
 }
 
-/// Describes a store that consists of others, each with its role.
-fn combine(name: &str, store: Store, members: Vec<(String, OpenStack)>) -> OpenStack {
-    let capabilities = members.iter().map(|(_, stack)| stack.store.capabilities());
-    let common = capabilities.reduce(Capabilities::intersection);
-    let mut level = Level::new(name.to_owned(), &store, common.iter().flat_map(Capabilities::iter));
-    let mut combined = OpenStack::new(store, Vec::new());
-    for (role, stack) in members {
-        level.members.push(MemberStore { role, levels: stack.levels });
+/// Describes a store that consists of `members`.
+fn combine(store: Store, members: Vec<(String, OpenStack)>) -> OpenStack {
+    let mut combined = OpenStack::new(store);
+    for (_, stack) in members {
         combined.tiered.extend(stack.tiered);
         combined.mirrors.extend(stack.mirrors);
         combined.partitioned.extend(stack.partitioned);
         combined.failed_members.extend(stack.failed_members);
         combined.guards.extend(stack.guards.into_iter().filter(|guard| guard.has_layers()));
     }
-    combined.levels.push(level);
     combined
 }
 
 impl OpenStack {
-    fn new(store: Store, levels: Vec<Level>) -> Self {
+    fn new(store: Store) -> Self {
         Self {
             store,
-            levels,
+            levels: Vec::new(),
             tiered: Vec::new(),
             mirrors: Vec::new(),
             partitioned: Vec::new(),
@@ -302,20 +298,10 @@ impl OpenStack {
         }
     }
 
-    fn single(store: Store) -> Self {
-        let levels = vec![Level::new(store.to_string(), &store, [])];
-        Self::new(store, levels)
-    }
-
-    /// Puts a [`FrameGuard`] on the store, which has no layers yet.
-    fn guard_frames(
-        &mut self,
-        holder: Option<Store>,
-        layers: &BuiltLayers,
-        checks_puts: bool,
-    ) -> Arc<FrameGuard> {
-        let guard = FrameGuard::new(&self.store, holder, layers.own.clone(), checks_puts);
-        self.store = guard.guarded();
+    /// Puts a guard on the store, which has no layers yet.
+    fn guard(&mut self, holder: Option<Store>, handle: Handle) -> Arc<Guard> {
+        let guard = Guard::new(&self.store, holder, handle);
+        self.store = guard.add_to(self.store.clone());
         self.guards.push(guard.clone());
         guard
     }
@@ -325,26 +311,15 @@ impl OpenStack {
         if stack.key_prefix().is_empty() || stack.is_in_memory() {
             return self.add_layers(layers);
         }
-        let checks = RoleChecks::of_outer_store(!stack.members().is_empty());
-        self.store = checks.add_above_layers(self.store);
-        self.add_layers(layers.with_checks_below_namespaces(stack, &checks))
+        let holder = (!stack.members().is_empty()).then(|| self.store.clone());
+        let guard =
+            Guard::new(&self.store, holder, Handle { roles: Roles::OfOuterStore, ..Handle::default() });
+        self.store = guard.add_above_layers(self.store);
+        self.add_layers(layers.with_checks_below_namespaces(stack, &guard))
     }
 
-    fn add_layers(mut self, layers: BuiltLayers) -> Self {
-        for (name, add_layer) in layers.named {
-            let below = self.store.capabilities();
-            self.store = add_layer(self.store);
-            self.levels.push(Level::new(name.to_owned(), &self.store, below.iter()));
-        }
-        self
-    }
-}
-
-impl Level {
-    /// Describes the level on top of `store`. `below` are the capabilities without this level.
-    fn new(name: String, store: &Store, below: impl IntoIterator<Item = Capability>) -> Self {
-        let capabilities = store.capabilities();
-        let weakened = below.into_iter().filter(|capability| !capabilities.supports(*capability)).collect();
-        Self { name, capabilities, weakened, members: Vec::new() }
+    fn add_layers(self, layers: BuiltLayers) -> Self {
+        let store = layers.named.into_iter().fold(self.store, |store, (_, add_layer)| add_layer(store));
+        Self { levels: store.levels(), store, ..self }
     }
 }

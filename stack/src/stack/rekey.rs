@@ -271,15 +271,6 @@ fn renamed_old_keys(levels: &[EncryptedLevel<'_>]) -> Vec<String> {
     current.into_iter().filter(|(_, key)| old.contains(key)).map(|(id, _)| id).collect()
 }
 
-/// Returns `true` for a record of 0.1.1 that no program reads. Its key need not be kept.
-fn is_retirement(key: &str) -> bool {
-    key.contains("_leasehold/retired-keys/")
-}
-
-fn is_in_trash(key: &str) -> bool {
-    InternalFolder::of(key) == Some(InternalFolder::Leasehold) && key.contains("_leasehold/kept/")
-}
-
 /// Returns `None` for a record that was written through other layers.
 pub(super) fn if_readable<T>(record: Result<T>) -> Result<Option<T>> {
     match record {

@@ -1,9 +1,10 @@
 //! Opens a store by URL that another host serves.
 
-use leasehold_core::{Error, Result, Store, store_url::StoreUrl};
+use leasehold_core::{Error, Level, Result, Store, store_url::StoreUrl};
 use leasehold_remote::{Consistency, Remote, Routing};
 
-use super::{RoleChecks, parameters::Parameters, servers::servers};
+use super::{parameters::Parameters, servers::servers};
+use crate::guard::{Guard, Handle, Named, Roles};
 
 /// The variable with the access token.
 const TOKEN: &str = "LEASEHOLD_ACCESS_TOKEN";
@@ -54,9 +55,12 @@ pub(super) async fn open(url: StoreUrl<'_>) -> Result<Store> {
     if !token.is_empty() {
         builder = builder.token(token);
     }
-    let store = Store::new(builder.await?);
-    let (namespace, checks) = (url.path().trim_end_matches('/'), RoleChecks::of_outer_store(false));
-    namespace
-        .split_terminator('/')
-        .try_fold(store, |outer, name| checks.add_above_layers(outer).namespace(name))
+    let remote = builder.await?;
+    let (server, level) =
+        (Store::new(remote.clone()), if remote.decrypts() { Level::ENCRYPT_ON_SERVER } else { "" });
+    let guard = Guard::new(&server, None, Handle { roles: Roles::OfOuterStore, ..Handle::default() });
+    let mut names = url.path().trim_end_matches('/').split_terminator('/');
+    let store = names.try_fold(server, |outer, name| guard.add_above_layers(outer).namespace(name))?;
+    // The namespaces are a part of the URL, and no levels.
+    Ok(Store::from_adapter(store.adapter().clone()).layer(Named(level, |inner| inner)))
 }

@@ -41,7 +41,7 @@ async fn values_that_look_like_old_records_are_unchanged() {
         ("notes/other-token", fenced.replace("token=3", "token=4")),
     ];
     for (key, value) in &lookalikes {
-        store.put(*key, value.clone()).await.unwrap();
+        store.put(leasehold::Key::new(*key).unwrap(), value.clone()).await.unwrap();
     }
     assert_eq!(upgrade(&store).await.skipped, 2);
     let after = content(&store).await;
@@ -89,7 +89,7 @@ async fn records_are_converted_through_their_layers() {
     let stack = stack.layer(Compress::default()).namespace("inner").unwrap();
     let member = ["_cluster/members/info/old-node", "_cluster/members/beats/old-node"];
     for key in ["_locks/nightly", member[0], member[1]] {
-        stack.put(key, old(key).await).await.unwrap();
+        stack.put(leasehold::Key::new(key).unwrap(), old(key).await).await.unwrap();
     }
     stack.put("report", old("fenced/report").await + &"x".repeat(10_000)).await.unwrap();
     let report = upgrade(&store).await;
@@ -122,7 +122,7 @@ async fn stack_file_with_a_namespace_limits_the_upgrade_of_a_bucket() {
         S3Server::new(served.clone()).anonymous().bucket("bucket").bind("127.0.0.1:0").await.unwrap();
     let lease = old("_locks/nightly").await;
     for key in ["bucket/app/_locks/nightly", "bucket/app2/_locks/nightly"] {
-        served.put(key, lease.clone()).await.unwrap();
+        served.put(leasehold::Key::new(key).unwrap(), lease.clone()).await.unwrap();
     }
     let url = format!("s3://bucket?endpoint={}&region=us-east-1&anonymous=true", server.url());
     let file = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
@@ -167,7 +167,7 @@ async fn requests_and_records_of_the_s3_endpoint_are_converted() {
     ];
     let store = Store::new(Memory::new());
     for (key, old, _) in records {
-        store.put(key, old).await.unwrap();
+        store.put(leasehold::Key::new(key).unwrap(), old).await.unwrap();
     }
     store.put(&part, "content").await.unwrap();
     assert_eq!(upgrade(&store).await.converted, 5);

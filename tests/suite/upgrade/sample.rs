@@ -51,7 +51,11 @@ pub(super) async fn values() -> &'static Content {
 
 async fn fill(store: Store) -> Store {
     for (key, (value, attributes)) in values().await {
-        store.put(key, value.clone()).attributes(attributes.clone()).await.unwrap();
+        store
+            .put(leasehold::Key::new(key).unwrap(), value.clone())
+            .attributes(attributes.clone())
+            .await
+            .unwrap();
     }
     store
 }

@@ -45,7 +45,7 @@ fn hold_lock_files(root: &Path, numbers: Range<usize>) -> Vec<File> {
 async fn blocked_writes_of_values_do_not_block_records() {
     let root = directory();
     let store = open(root.path()).await;
-    let version = store.put("_locks/held", "1").await.unwrap();
+    let version = store.put(leasehold_core::Key::new("_locks/held").unwrap(), "1").await.unwrap();
     let held = hold_lock_files(root.path(), KEYS);
     let blocked = (0..200).map(|number| {
         let store = store.clone();
@@ -54,9 +54,10 @@ async fn blocked_writes_of_values_do_not_block_records() {
     let blocked = tokio::spawn(join_all(blocked.collect::<Vec<_>>()));
     // After this, the writes have all permits that they can get.
     tokio::task::yield_now().await;
-    let version = store.put("_locks/held", "2").if_match(version).await.unwrap();
+    let version =
+        store.put(leasehold_core::Key::new("_locks/held").unwrap(), "2").if_match(version).await.unwrap();
     store.put("_locks/.sessions/new", "1").if_absent().await.unwrap();
-    store.put("namespace/_cluster/member", "1").await.unwrap();
+    store.put(leasehold_core::Key::new("namespace/_cluster/member").unwrap(), "1").await.unwrap();
     store.delete("_locks/held").if_match(version).await.unwrap();
     assert!(!blocked.is_finished());
     drop(held);

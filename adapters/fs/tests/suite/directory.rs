@@ -455,7 +455,7 @@ async fn empty_directory_of_sessions_stays_and_is_not_listed() {
     let root = directory();
     let store = open(root.path()).await;
     for key in ["_locks/.sessions/a", "_locks/other/a"] {
-        store.put(key, "1").await.unwrap();
+        store.put(Key::new(key).unwrap(), "1").await.unwrap();
         store.delete(key).await.unwrap();
     }
     assert_eq!(file_names(&root.path().join("_locks%")), ["%2Esessions%"]);

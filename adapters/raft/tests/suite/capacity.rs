@@ -46,8 +46,11 @@ async fn group_above_its_limit_stores_locks_up_to_a_reserve() {
     cluster.builders[0] = cluster.builders[0].clone().max_state_bytes(1_000);
     cluster.restart(0).await;
     let store = cluster.store(0);
-    store.put("app/_locks/a", vec![0; 600_000]).await.unwrap();
-    assert_eq!(store.put("_locks/b", vec![0; 600_000]).await.unwrap_err().kind(), ErrorKind::StorageFull);
+    store.put(leasehold_core::Key::new("app/_locks/a").unwrap(), vec![0; 600_000]).await.unwrap();
+    assert_eq!(
+        store.put(leasehold_core::Key::new("_locks/b").unwrap(), vec![0; 600_000]).await.unwrap_err().kind(),
+        ErrorKind::StorageFull
+    );
     store.put("data", vec![0; 9_000]).await.unwrap();
 }
 

@@ -96,7 +96,10 @@ impl Call {
             None if can_write => self.shared.sessions.start(),
             None => 0,
         };
-        let response = ConnectResponse::new(session, &self.adapter().capabilities(), &self.shared.zone);
+        let mut response = ConnectResponse::new(session, &self.adapter().capabilities(), &self.shared.zone);
+        response
+            .capabilities
+            .extend(self.shared.store.decrypts().then(|| crate::convert::DECRYPTED.to_owned()));
         let group = self.shared.replicated.as_ref().map(|store| store.group());
         Ok(ConnectResponse {
             is_shared: group.is_some(),

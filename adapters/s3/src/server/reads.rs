@@ -5,7 +5,7 @@ use std::future::ready;
 use futures_util::{TryStreamExt, future::join};
 use leasehold_core::{
     Error, Key, ListOptions, Prefix, Result,
-    safety::{MEMBER_RECORD, is_job_key},
+    safety::{Record, is_job_key},
 };
 
 use super::{findings::Spelling, unless_denied};
@@ -23,7 +23,7 @@ impl S3 {
     ) -> Result<T> {
         let Some(server) = &self.client.server else { return read.await };
         // A process reads the role of a store before its first write, which needs the findings.
-        let is_role = key.strip_suffix(MEMBER_RECORD).is_some_and(|it| it.ends_with("_leasehold/"));
+        let is_role = Record::Role.matches(key);
         let result =
             if is_role { join(read, Box::pin(server.saved(&self.client))).await.0 } else { read.await }?;
         if is_missing(&result) {

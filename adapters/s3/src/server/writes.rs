@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use leasehold_core::{
     Capability, Error, ErrorKind, Key, MAX_KEY_BYTES, Precondition, Result,
+    safety::record::{is_permanent, named_part},
     safety::{InternalFolder, Refusal},
 };
 
 use super::{
     Server,
     findings::{Findings, Spelling},
-    key_kind::{is_never_deleted, named_part},
     nested_keys::Claim,
     unless_denied,
 };
@@ -137,7 +137,7 @@ impl S3 {
         // Ceph 16 also accepts a version that only starts with the ETag, which is at least an MD5.
         let is_long = matches!(write.precondition, Precondition::Matches(it) if it.as_str().len() > 32);
         let mut admission = Admission {
-            must_read_first: is_match && conditions.matches_missing_key && !is_never_deleted(write.key)
+            must_read_first: is_match && conditions.matches_missing_key && !is_permanent(write.key)
                 || is_long && conditions.needs_unquoted_etag,
             is_unchecked: !findings.is_complete(),
             _claim: None,

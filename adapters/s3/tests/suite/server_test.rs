@@ -187,10 +187,13 @@ async fn check_of_a_new_key_remembers_folders_for_a_minute() {
 async fn own_records_need_no_check() {
     let server = like_minio().await;
     let store = server.store().await;
-    let version = store.put("_locks/backup/db", "").if_absent().await.unwrap();
-    assert_eq!(store.put("_locks/backup", "").if_absent().await.unwrap_err().kind(), ErrorKind::InvalidInput);
+    let version = store.put(Key::new("_locks/backup/db").unwrap(), "").if_absent().await.unwrap();
+    assert_eq!(
+        store.put(Key::new("_locks/backup").unwrap(), "").if_absent().await.unwrap_err().kind(),
+        ErrorKind::InvalidInput
+    );
     server.requests();
-    store.put("_locks/backup/db", "").if_match(version).await.unwrap();
+    store.put(Key::new("_locks/backup/db").unwrap(), "").if_match(version).await.unwrap();
     store.put("_cluster/logs/a/0/0/slots/1", "").if_absent().await.unwrap();
     store.put("_snapshots/data/1/2", "").await.unwrap();
     assert_eq!(methods(&server), "PUT PUT PUT");

@@ -76,7 +76,7 @@ impl GetArgs {
         if !self.raw {
             let start;
             (start, object.body) = Frame::start(object.body).await?;
-            Stack::from_url(url)?.check_value(&self.key, &start).await?;
+            Stack::from_url(url)?.check_value(&self.key, &start)?;
         }
         Ok(Some(object))
     }

@@ -204,7 +204,7 @@ async fn apply<'c>(
     let mut values = tx.get_many(keys).await?;
     let read = values.split_off(conditions.len());
     for (key, value) in reads.iter().zip(&read) {
-        stack.check_value(key, value.as_deref().unwrap_or_default()).await?;
+        stack.check_value(key, value.as_deref().unwrap_or_default())?;
     }
     for (condition, value) in conditions.iter().zip(values) {
         if !condition.holds(store, value).await? {

@@ -79,7 +79,7 @@ impl UpdateArgs {
         let backoff = Backoff::default();
         for attempt in 0..backoff.max_attempts {
             let Current { value, version, attributes } = read(store, key).await?;
-            stack.check_value(key, &value).await?;
+            stack.check_value(key, &value)?;
             let new = self.filter(key, version.as_ref(), value.clone()).await?;
             if version.is_none() && new.is_empty() {
                 let message = format!("there is no key {key:?}, and the command has printed no value for it");

@@ -76,7 +76,7 @@ impl WatchArgs {
             if let Some(value) =
                 object.as_ref().and_then(|object| object.body.as_bytes()).filter(|_| !self.raw)
             {
-                stack.check_value(&key, value).await?;
+                stack.check_value(&key, value)?;
             }
             if object.is_none() && !self.json {
                 print_note(&format!(

@@ -5,6 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use clap::Args;
 use leasehold::remote::protocol::tls_config;
 use leasehold_s3_server::S3Server;
+use leasehold_stack::Frames;
 use serde_json::json;
 
 use super::{MAX_CONNECTIONS, credentials};
@@ -78,6 +79,9 @@ pub(crate) struct S3Args {
     /// Print a line for each request to stderr
     #[arg(long)]
     pub(super) log: bool,
+    /// Serve values that were written through other layers as they are stored, instead of an error
+    #[arg(long)]
+    raw: bool,
     /// Print the address of the server as one line of JSON
     #[arg(long)]
     json: bool,
@@ -98,7 +102,8 @@ pub(crate) async fn run(arguments: S3Args, url: &str) -> Result<u8, CliError> {
     let tls = parse_tls(&texts)?;
     let mut signals = Signals::receive()?;
     let admin = Admin::of_server(&monitoring)?;
-    let store = signals.run_until_terminated(store::open_to_serve(url)).await?;
+    let frames = if arguments.raw { Frames::Protected } else { Frames::Hidden };
+    let store = signals.run_until_terminated(store::open_to_serve(url, frames)).await?;
     let mut server = S3Server::new(store.clone())
         .max_connections(descriptors::max_connections(MAX_CONNECTIONS))
         .max_upload_age(expire_uploads);

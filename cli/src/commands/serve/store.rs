@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use leasehold::remote::{ServerCredentials, StoreServer};
+use leasehold_stack::Frames;
 use serde_json::json;
 
 use super::MAX_CONNECTIONS;
@@ -76,7 +77,7 @@ pub(crate) async fn run(arguments: StoreArgs, url: &str) -> Result<u8, CliError>
     let first_credentials = credentials(&texts)?;
     let mut signals = Signals::receive()?;
     let admin = Admin::of_server(&monitoring)?;
-    let store = signals.run_until_terminated(store::open_to_serve(url)).await?;
+    let store = signals.run_until_terminated(store::open_to_serve(url, Frames::Required)).await?;
     let mut server = StoreServer::new(store.clone()).credentials(first_credentials);
     server = server.max_connections(descriptors::max_connections(MAX_CONNECTIONS));
     let has_tls = texts.certificate.is_some();

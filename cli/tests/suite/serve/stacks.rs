@@ -34,7 +34,7 @@ fn jobs_name_what_is_behind_a_server() {
 }
 
 #[test]
-fn snapshot_through_an_encrypting_server_makes_no_clone() {
+fn values_of_a_decrypting_server_reach_no_bare_url() {
     let site = Site::new();
     site.write("key", &"1".repeat(64));
     std::fs::set_permissions(site.path("key"), PermissionsExt::from_mode(0o600)).unwrap();
@@ -48,7 +48,16 @@ fn snapshot_through_an_encrypting_server_makes_no_clone() {
     site.write("tokens.toml", &token("secret", "read-write"));
     let (_server, address) =
         site.start("serve store --store server.toml --listen 127.0.0.1:0 --tokens tokens.toml");
-    site.run_with_token("secret", &format!("--store leasehold://{address} snapshot create backup")).expect(0);
+    let run = |line: &str| site.run_with_token("secret", &format!("--store leasehold://{address} {line}"));
+    assert!(run("stack").expect(0).stdout.starts_with("encrypt (on the server)"));
+    site.write("mirror.toml", &format!("store = {{ home = 'leasehold://{address}', copies = ['replica'] }}"));
+    for line in ["snapshot create backup", "init mirror.toml", &format!("migrate leasehold://{address} new")]
+    {
+        run(line).expect_error(2, "would receive them as plain text");
+    }
+    // The snapshot makes no clone, although the server encrypts its records.
+    site.write("backup.toml", "store = 'backup'");
+    run("snapshot create backup.toml").expect(0);
     site.run("check server.toml").expect(0);
 }
 

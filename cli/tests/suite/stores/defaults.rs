@@ -82,8 +82,11 @@ fn frame_is_never_handed_out_as_a_value() {
         workspace.run(&format!("$LH --store {store} get a --raw | cmp - {store}/a")).expect(0);
     }
     workspace.assert_unchanged(&before);
-    // A store without that layer can have such bytes on purpose.
-    workspace.run("$LH --store backup put a @data/a; $LH --store backup get a | cmp - data/a").expect(0);
+    // A store without a record can have such bytes, too.
+    workspace
+        .run("$LH --store backup put a @data/a; $LH --store backup get a --raw | cmp - data/a")
+        .expect(0);
+    workspace.run("$LH --store backup get a").expect_error(2, "layer encrypt");
 }
 
 #[test]
@@ -187,8 +190,8 @@ fn route_with_a_plain_store_changes_between_encrypted_ones() {
 #[test]
 fn old_store_gets_its_record_at_the_next_write() {
     let workspace = encrypted("rm data/_leasehold%/frames");
-    workspace.run("$LH get a; $LH check --read; $LH --store data get a > stored").expect(0);
-    workspace.run("$LH put b 2 > version; $LH --store data get a").expect_error(2, "layer encrypt");
+    workspace.run("$LH get a; $LH check --read; test ! -e data/_leasehold%/frames").expect(0);
+    workspace.run("$LH put b 2 > version; $LH --store data put a plain").expect_error(2, "layer encrypt");
 }
 
 #[test]

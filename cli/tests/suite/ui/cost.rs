@@ -32,8 +32,11 @@ fn update_without_changes_sends_few_requests() {
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let store = &leasehold::open(&format!("fs:{}?durable=false", site.path("data"))).await.unwrap();
         let free = &store.get("data/_locks/first").await.unwrap().unwrap().bytes().await.unwrap();
-        let copy =
-            |number| async move { drop(store.put(format!("data/_locks/{number}"), free).await.unwrap()) };
+        let copy = |number| async move {
+            drop(
+                store.put(leasehold::Key::new(format!("data/_locks/{number}")).unwrap(), free).await.unwrap(),
+            )
+        };
         stream::iter(1..1_000).for_each_concurrent(8, copy).await;
     });
     let ui = Ui::start(site.command(&format!("ui {bucket}")));

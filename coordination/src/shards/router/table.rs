@@ -40,6 +40,7 @@ impl<S> fmt::Debug for Route<S> {
 }
 
 /// A shard that is assigned to this node, until it is revoked or lost.
+#[allow(clippy::large_enum_variant, reason = "nearly all slots are ready")]
 pub(super) enum Slot<S> {
     Loading,
     /// The load has failed, and waits for its next attempt.

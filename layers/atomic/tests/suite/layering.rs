@@ -69,7 +69,7 @@ async fn watch_is_notified_of_locks_and_of_commits() {
     store.require(Capability::Watch).unwrap();
     let watch = async |key| store.adapter().watch(&WatchScope::Key(Key::new(key).unwrap())).await.unwrap();
     let (mut lock, mut value) = (watch("_locks/job").await.unwrap(), watch("a").await.unwrap());
-    store.put("_locks/job", "held").await.unwrap();
+    store.put(Key::new("_locks/job").unwrap(), "held").await.unwrap();
     assert_eq!(lock.next().now_or_never(), Some(Some(())));
 
     let read = async {

@@ -85,7 +85,7 @@ async fn records_of_coordinators_are_stored_unchanged() {
     let memory = Memory::new();
     let (plain, store) = (Store::new(memory.clone()), Network::to(&memory).open(0));
     for key in ["_locks/a", "app/_cluster/ids/a", "_leasehold/id"] {
-        let version = store.put(key, "record").await.unwrap();
+        let version = store.put(leasehold_core::Key::new(key).unwrap(), "record").await.unwrap();
         let stored = plain.get(key).await.unwrap().unwrap();
         assert_eq!((stored.version().clone(), stored.text().await.unwrap()), (version, "record".into()));
         store.delete(key).await.unwrap();

@@ -43,7 +43,7 @@ async fn keys_are_divided_and_listed_in_order() {
     for key in &expected {
         store.put(key, "value").await.unwrap();
     }
-    store.put("app/_locks/a", "lock").await.unwrap();
+    store.put(Key::new("app/_locks/a").unwrap(), "lock").await.unwrap();
     assert_eq!(store.list("key/").await.unwrap().len(), 300);
     assert_eq!(keys(store).await[1..], expected);
     assert!(text(&stores[0], "app/_locks/a").await.is_some());

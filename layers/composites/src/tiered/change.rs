@@ -8,7 +8,7 @@ mod recover;
 use leasehold_core::{
     Error, Key, Result, Store,
     job::Memory,
-    safety::{Identity, UNFINISHED_RESTORE, check_outlasts},
+    safety::{Identity, LayerRecord, UNFINISHED_RESTORE, check_outlasts},
 };
 use parking_lot::Mutex;
 
@@ -237,6 +237,7 @@ impl TierChange {
                 }
                 Box::pin(self.start(&tiers, is_dry_run).restore_all()).await?;
                 if !is_dry_run {
+                    LayerRecord::copy(cold, hot).await?;
                     Identity::derive(hot).await?;
                     hot.delete(find(hot).await?.0).await?;
                     hot.delete(UNFINISHED_RESTORE).await?;

@@ -1,12 +1,15 @@
-//! Keeps the records of the combined stores around a tiered store in its cold store.
+//! Keeps the records of the layers and combined stores around a tiered store in its cold store.
 //!
-//! They are only in the hot store. After its loss, these stores would refuse the recovered
-//! underlying store.
+//! They are only in the hot store. After its loss, the recovered store would accept plain text, and
+//! these combined stores would refuse it.
 
 use std::collections::BTreeMap;
 
 use futures_util::stream::TryStreamExt;
-use leasehold_core::{Bytes, Result, Store, safety::MEMBER_RECORD};
+use leasehold_core::{
+    Bytes, Result, Store,
+    safety::{LayerRecord, MEMBER_RECORD},
+};
 
 use super::tiers::Tiers;
 use crate::{partitioned::TABLE_RECORD, reserved_keys::FOLDER};
@@ -31,6 +34,7 @@ impl Tiers {
         for name in saved.into_keys() {
             cold.delete(format!("{folder}{SAVED}{name}")).await?;
         }
+        LayerRecord::copy(&self.hot_store, cold).await?;
         cold.flush().await
     }
 
@@ -43,7 +47,7 @@ impl Tiers {
                 _ => {}
             }
         }
-        Ok(())
+        LayerRecord::copy(&self.cold_store, &self.hot_store).await
     }
 
     async fn saved_outer_records(&self) -> Result<BTreeMap<String, Bytes>> {

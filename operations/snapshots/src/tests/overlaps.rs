@@ -28,7 +28,7 @@ impl Hooks for Interrupted {
     async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
         if self.reads.fetch_add(1, Ordering::Relaxed) == self.at {
             (self.event)(self.store.clone()).await?;
-            self.store.put("_conformance/happened", "").await?;
+            self.store.put(Key::new("_conformance/happened").unwrap(), "").await?;
         }
         self.inner().get(key, options).await
     }

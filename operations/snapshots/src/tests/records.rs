@@ -133,7 +133,7 @@ async fn values_in_folders_with_internal_names_are_restored() {
     let [source, target, destination] = stores();
     let values = ["es/_cluster/health.json", "project/_locks/report"];
     for key in values {
-        source.put(key, "{}").await.unwrap();
+        source.put(leasehold_core::Key::new(key).unwrap(), "{}").await.unwrap();
     }
     let node = Node::new("a").unwrap();
     let leases = Leases::connect(source.namespace("project").unwrap(), node).await.unwrap();

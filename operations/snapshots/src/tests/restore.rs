@@ -41,9 +41,10 @@ async fn keys_with_a_prefix_are_restored_alone() {
 #[tokio::test]
 async fn records_of_locks_and_clusters_are_left_out() {
     let [source, target, destination] = stores();
-    for key in ["_locks/a", "_cluster/ids/a", "tenant/_locks/a", "_leasehold/composite", "_snapshots/x/y"] {
-        source.put(key, r#"{"format":1}"#).await.unwrap();
-        destination.put(key, "9").await.unwrap();
+    for key in ["_locks/a", "_cluster/ids/a", "tenant/_locks/a", "_leasehold/composite", "_snapshots/data/y"]
+    {
+        source.put(Key::new(key).unwrap(), r#"{"format":1}"#).await.unwrap();
+        destination.put(Key::new(key).unwrap(), "9").await.unwrap();
     }
     source.put("a", "1").await.unwrap();
     let repository = repository(&target);
@@ -57,8 +58,8 @@ async fn records_of_locks_and_clusters_are_left_out() {
 #[tokio::test]
 async fn damaged_lock_replaces_no_intact_one() {
     let ([source, target, destination], lock) = (stores(), r#"{"format":1}"#);
-    source.put("tenant/_locks/a", "damaged").await.unwrap();
-    destination.put("tenant/_locks/a", lock).await.unwrap();
+    source.put(Key::new("tenant/_locks/a").unwrap(), "damaged").await.unwrap();
+    destination.put(Key::new("tenant/_locks/a").unwrap(), lock).await.unwrap();
     let snapshot = repository(&target).create(&source).await.unwrap();
     let stats = repository(&target).restore(&snapshot, &destination).replace().await.unwrap();
     assert_eq!(stats.refused.count(), 1);

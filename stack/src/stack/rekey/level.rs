@@ -5,11 +5,11 @@ use std::{future::ready, sync::atomic::AtomicU64};
 use futures_util::stream::{StreamExt, TryStreamExt};
 use leasehold_core::{
     Result,
-    safety::{InternalFolder, KeyId, Origin, SNAPSHOT_HISTORY},
+    safety::{InternalFolder, KeyId, Origin, Record, SNAPSHOT_HISTORY},
 };
 use leasehold_layers::Encrypt;
 
-use super::{RekeyReport, Uses, is_in_trash, is_retirement, rewrite::Rewriter, scan};
+use super::{RekeyReport, Uses, rewrite::Rewriter, scan};
 use crate::stack::{
     Stack, members_in_use,
     settings::{EncryptSettings, LayerSettings},
@@ -96,7 +96,7 @@ impl EncryptedLevel<'_> {
                 let is_unused = !below.source.members().is_empty()
                     && Origin::folder_of(&key) == Some("_leasehold/encoded/");
                 // The cache of a tiered store is only read for values that the cold store has, too.
-                if !is_unused && !is_retirement(&key) && !key.contains("_leasehold/promoted/") {
+                if !is_unused && !Record::RetiredKey.matches(&key) && !Record::ColdCache.matches(&key) {
                     uses.entry((id, kind.unwrap_or(kind_of(&key)))).or_insert((0, key)).0 += 1;
                 }
             }
@@ -126,7 +126,7 @@ impl Stack {
 fn kind_of(key: &str) -> &'static str {
     match InternalFolder::of(key) {
         None => "values",
-        _ if is_in_trash(key) => "kept values",
+        _ if Record::Trash.matches(key) => "kept values",
         Some(InternalFolder::Snapshots) if !key.ends_with(SNAPSHOT_HISTORY) => "snapshot objects",
         Some(_) => "records",
     }

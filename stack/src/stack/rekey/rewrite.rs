@@ -12,13 +12,13 @@ use futures_util::{
 use leasehold_core::{
     BoxStream, Capability, Entry, Error, ErrorKind, Key, Result, Store,
     job::{Memory, in_groups, max_keys},
-    safety::{FOLDER, Frame, KeyId, Origin, find_record},
+    safety::{FOLDER, Frame, KeyId, Origin, Record, find_record},
 };
 use leasehold_formats::atomic;
 use leasehold_layers::{KeyRing, Verify};
 
 use super::{
-    RekeyReport, if_readable, is_in_trash, is_retirement,
+    RekeyReport, if_readable,
     scan::{encrypted_values, is_unreadable, key_id, max_reads, read_start},
 };
 
@@ -55,7 +55,8 @@ impl Rewriter<'_> {
                     Some(_) if Origin::is_record(&key) => origins.push((key, id)),
                     _ if id == self.current => {}
                     Some(_) => origins.push((key, id)),
-                    None if is_retirement(&key) && self.keys.fingerprint(id.as_str()).is_none() => {}
+                    None if Record::RetiredKey.matches(&key)
+                        && self.keys.fingerprint(id.as_str()).is_none() => {}
                     None => writes.push(async move {
                         let _memory =
                             memory.reserve_twice(if self.is_dry_run { 0 } else { metadata.size }).await;
@@ -103,7 +104,7 @@ impl Rewriter<'_> {
             return Err(Error::invalid_input(message).with_store(&self.below));
         }
         // A value in the trash is encrypted for its former name.
-        let entries = self.list().await?.try_filter(|entry| ready(!is_in_trash(&entry.key)));
+        let entries = self.list().await?.try_filter(|entry| ready(!Record::Trash.matches(&entry.key)));
         let check = |entry: Result<Entry>| async move { self.check_decrypts(entry?.key).await };
         in_groups(entries, max_reads(&self.below), check).boxed().try_collect().await
     }

@@ -38,7 +38,7 @@ async fn record_is_read_once_for_each_change() {
     let (store, reads, cache) = setup();
     for (number, value) in [None, Some("1"), Some("2"), None].into_iter().enumerate() {
         match value {
-            Some(value) => drop(store.put("_locks/a", value).await.unwrap()),
+            Some(value) => drop(store.put(Key::new("_locks/a").unwrap(), value).await.unwrap()),
             None => store.delete("_locks/a").await.unwrap(),
         }
         for _ in 0..2 {
@@ -51,7 +51,7 @@ async fn record_is_read_once_for_each_change() {
 #[tokio::test]
 async fn range_is_read_once_and_serves_no_other_range() {
     let (store, reads, cache) = setup();
-    store.put("_locks/a", "abc").await.unwrap();
+    store.put(Key::new("_locks/a").unwrap(), "abc").await.unwrap();
     for (range, expected) in [(0..1, "a"), (0..1, "a"), (1..3, "bc")] {
         let object = cache.update(&store, LONG, LONG).await.get("_locks/a").range(range).await.unwrap();
         assert_eq!(object.unwrap().text().await.unwrap(), expected);

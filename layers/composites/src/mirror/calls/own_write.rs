@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use leasehold_core::{Capability, Clock, Key, Metadata, StorageAdapter};
+use leasehold_formats::Record;
 
 /// A write of this process that the primary has acknowledged.
 ///
@@ -61,7 +62,6 @@ impl OwnWrite {
 
 /// Returns `true` for the record of a sequence or a counter. No operation deletes one.
 pub(crate) fn is_sequence(key: &str) -> bool {
-    let segments = Vec::from_iter(key.split('/'));
-    matches!(segments[..], [.., "_cluster", "ids", _, "pool"])
-        || segments.windows(3).any(|part| matches!(part, ["_cluster", "counters" | "counter-floors", _]))
+    Record::all(key)
+        .any(|(_, record)| matches!(record, Record::IdPool | Record::Counter | Record::CounterFloor))
 }

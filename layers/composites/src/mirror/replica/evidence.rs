@@ -78,7 +78,7 @@ impl Replica {
             return Ok(Evidence::Redundant);
         }
         // Even a refused command on the replica leaves the result of its test of the store.
-        if rules.replaces_foreign || key.contains("_locks/.preflight/") {
+        if rules.replaces_foreign || leasehold_formats::Record::StoreTest.matches(key) {
             return Ok(Evidence::Unproven);
         }
         let message = "the replica has a value that was not copied from the primary, and keeps it; if no other program uses \

@@ -16,7 +16,7 @@ use leasehold_core::{
     versioned,
 };
 use leasehold_formats::{
-    KnownKey, locks,
+    KnownKey, Record, locks,
     log::{self, root::Root},
     snapshots::{self, Extent, Finished, PartSeal},
 };
@@ -171,5 +171,5 @@ pub(crate) fn may_be_final(key: &str) -> bool {
 
 /// Returns `true` for a session of locks, and for a value with which they have tested the store.
 fn has_random_name(key: &str) -> bool {
-    locks::is_session(key) || locks::is_probe(key)
+    Record::Session.matches(key) || locks::is_probe(key)
 }

@@ -210,7 +210,7 @@ async fn recover_does_not_replace_the_record_of_a_lock() {
     let primary = memory();
     let mirror = open(&primary, &memory()).await;
     for token in ["1", "2"] {
-        primary.put("_locks/job", token).await.unwrap();
+        primary.put(Key::new("_locks/job").unwrap(), token).await.unwrap();
         mirror.run().await.unwrap();
     }
     assert!(!mirror.recover(&trash(&mirror).await[0]).await.unwrap());

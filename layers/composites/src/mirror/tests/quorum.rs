@@ -64,7 +64,7 @@ async fn write_returns_before_the_slow_replica_has_it() {
 #[tokio::test(start_paused = true)]
 async fn record_is_usable_only_with_a_quorum() {
     let (replicas, mirror) = Replicas::open(0).await;
-    let (store, key) = (mirror.store(), "_cluster/record");
+    let (store, key) = (mirror.store(), "_cluster/shard-map");
     replicas.faults[0].set_disconnected(true);
     store.put(key, "1").await.unwrap();
     replicas.faults[1].set_disconnected(true);

@@ -1,4 +1,4 @@
-//! The one definition of the keys in which Leasehold stores its own state.
+//! The folders in which Leasehold stores its own state.
 
 /// A folder in which Leasehold stores its own state. It can be in any namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,12 +52,12 @@ impl InternalFolder {
     ///
     /// Returns `None` for the keys of applications. The last segment of a key is not a folder.
     pub fn of(key: &str) -> Option<Self> {
-        folders(key).find_map(Self::named)
+        Self::split(key).next().map(|(_, folder, _)| folder)
     }
 
     /// Returns the internal folder that contains `key` and is in no namespace.
     pub fn at_root(key: &str) -> Option<Self> {
-        folders(key).next().and_then(Self::named)
+        Self::named(key.split_once('/')?.0)
     }
 
     /// Returns the folder with this name, or `None` if `segment` names none.
@@ -67,20 +67,24 @@ impl InternalFolder {
 
     /// Returns `true` if this folder contains `key`, at any depth.
     pub fn contains(self, key: &str) -> bool {
-        folders(key).any(|segment| segment == self.name())
+        Self::split(key).any(|(_, folder, _)| folder == self)
     }
 
     /// Returns `true` if `key` is a record with fencing tokens or ids, of which an old state must
     /// not return.
     pub fn is_coordination(key: &str) -> bool {
-        folders(key).any(|segment| segment == Self::Locks.name() || segment == Self::Cluster.name())
+        Self::split(key).any(|(_, folder, _)| matches!(folder, Self::Locks | Self::Cluster))
     }
-}
 
-fn folders(key: &str) -> impl Iterator<Item = &str> {
-    let mut segments = key.split('/');
-    segments.next_back();
-    segments
+    /// Returns each internal folder of `key`, between its namespace and the rest of the key.
+    pub(crate) fn split(key: &str) -> impl Iterator<Item = (&str, Self, &str)> {
+        key.match_indices('_').filter_map(|(start, _)| {
+            let (namespace, rest) = key.split_at(start);
+            let rest = Some(rest).filter(|_| namespace.is_empty() || namespace.ends_with('/'))?;
+            let (segment, name) = rest.split_once('/')?;
+            Some((namespace, Self::named(segment)?, name))
+        })
+    }
 }
 
 #[cfg(test)]
