@@ -16,7 +16,7 @@ use std::{
     },
 };
 
-use futures_util::stream::TryStreamExt;
+use futures_util::stream::{self, StreamExt, TryStreamExt};
 use leasehold_core::{
     Capability, DeleteOptions, ErrorKind, Key, Metadata, OmittedNames, Precondition, PutOptions, Result,
     job::{MAX_CONCURRENT_KEYS, Memory, max_keys},
@@ -171,8 +171,11 @@ impl RunningSync<'_> {
                 }
             }
             self.stats.lock().compared += equal.len() as u64;
-            let equal = Mutex::new(equal);
-            visit_pairs(self.max_keys, unknown, |pair| self.visit(pair, &equal)).await?;
+            let (equal, unlisted) = (Mutex::new(equal), Mutex::default());
+            visit_pairs(self.max_keys, unknown, |pair| self.visit(pair, &equal, &unlisted)).await?;
+            // The tombstone of a folder can hide its keys. Its own visit would write it again.
+            let unblock = |key| Box::pin(self.unblock(key));
+            stream::iter(unlisted.into_inner()).for_each_concurrent(self.max_keys, unblock).await;
             if !self.rules.gate.is_dry_run() {
                 index.append(&last_key, &equal.into_inner()).await?;
             }
@@ -180,12 +183,20 @@ impl RunningSync<'_> {
         Ok(())
     }
 
+    async fn unblock(&self, key: Key) {
+        if let Err(error) = self.replica.unblock(&key, self.rules).await {
+            tracing::warn!(%error, "the replica does not list a key");
+            self.stats.lock().failed += 1;
+        }
+    }
+
     /// Brings one key up to date, and counts the result. Adds its fingerprint to `equal`.
-    async fn visit(&self, pair: Pair, equal: &Mutex<Vec<u64>>) -> Result<()> {
-        let mut result = self.compare(&pair).await;
-        // The replica has the key, but has not listed it. A tombstone of its folder can hide it.
+    ///
+    /// Adds the key to `unlisted` if the replica has it, but has not listed it.
+    async fn visit(&self, pair: Pair, equal: &Mutex<Vec<u64>>, unlisted: &Mutex<Vec<Key>>) -> Result<()> {
+        let result = self.compare(&pair).await;
         if pair.stored.is_none() && matches!(result, Ok((Copied::Unchanged, _))) {
-            result = Box::pin(self.replica.unblock(&pair.key, self.rules)).await.and(result);
+            unlisted.lock().push(pair.key.clone());
         }
         let mut stats = self.stats.lock();
         stats.compared += 1;

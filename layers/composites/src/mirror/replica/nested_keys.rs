@@ -20,8 +20,7 @@ impl Replica {
         let mut is_removed = false;
         let folders = key.match_indices('/').filter_map(|(end, _)| Key::new(&key[..end]).ok());
         let may_remove = self.scope.peers.is_empty() && !rules.gate.is_contested();
-        let mut folders = Vec::from_iter(folders.filter(|_| may_remove));
-        while let Some(folder) = folders.pop() {
+        for folder in Vec::from_iter(folders.filter(|_| may_remove)) {
             if let Some(stored) = self.store.head(&folder).await?
                 && matches!(self.read_stored(stored.clone())?, Stored::Tombstone(_))
                 && self.primary.head(&folder).await?.is_none()
@@ -34,9 +33,7 @@ impl Replica {
                     Err(error) if !error.is_lost_race() => return Err(error),
                     // Without a condition, the delete can have met the copy of a new value.
                     _ if self.primary.head(&folder).await?.is_some() => self.add_due(&folder, None),
-                    // A sync rewrites each tombstone that it finds.
-                    Err(_) => folders.push(folder),
-                    Ok(()) => {}
+                    _ => {}
                 }
                 is_removed = true;
             }
