@@ -48,6 +48,22 @@ impl OwnWrite {
         }
     }
 
+    /// Returns the evidence of this write, if a `later` one follows before the key is copied.
+    ///
+    /// The later write has seen the time that the primary gave to this one. That time can be before
+    /// its start, because the primary has another clock or only milliseconds.
+    pub(crate) fn followed_by(mut self, later: Self) -> Self {
+        let Self::Checked { previous: Some(written), started: next } = later else { return self };
+        match &mut self {
+            Self::Checked { previous, .. } if *previous >= Some(written) => {}
+            Self::Created { started } | Self::Checked { started, .. } if *started <= next => {
+                *started = written.min(*started);
+            }
+            _ => {}
+        }
+        self
+    }
+
     /// Returns `false` if the primary may never have had the value that was `copied`.
     pub(crate) fn supersedes(self, copied: &Metadata) -> bool {
         match self {
@@ -64,4 +80,24 @@ impl OwnWrite {
 pub(crate) fn is_sequence(key: &str) -> bool {
     Record::all(key)
         .any(|(_, record)| matches!(record, Record::IdPool | Record::Counter | Record::CounterFloor))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use leasehold_core::Version;
+
+    use super::*;
+
+    #[test]
+    fn delete_supersedes_a_put_with_a_rounded_time() {
+        let at = |micros| SystemTime::UNIX_EPOCH + Duration::from_micros(micros);
+        let copy = |micros| Metadata::new(Version::new("1"), 1).modified_at(at(micros));
+        let put = OwnWrite::Checked { previous: Some(at(1_000)), started: at(9_400) };
+        let delete = |previous| OwnWrite::Checked { previous: Some(at(previous)), started: at(9_900) };
+        assert!(put.followed_by(delete(9_000)).supersedes(&copy(9_000)));
+        // The primary has never had this value, whichever one the delete has seen.
+        assert!([1_000, 9_000].iter().all(|it| !put.followed_by(delete(*it)).supersedes(&copy(5_000))));
+    }
 }

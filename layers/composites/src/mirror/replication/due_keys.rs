@@ -128,12 +128,12 @@ impl DueKeys {
         match state.keys.get_mut(key) {
             // The copying will read the new value. A running call has its evidence already.
             Some(due) if due.is_queued || due.waiting.strong_count() > 0 && due.own_write.is_some() => {
-                due.own_write = due.own_write.or(own_write);
+                due.own_write = due.own_write.into_iter().chain(own_write).reduce(OwnWrite::followed_by);
                 due.is_tried = false;
                 return;
             }
             Some(due) => {
-                due.own_write = due.own_write.or(own_write);
+                due.own_write = due.own_write.into_iter().chain(own_write).reduce(OwnWrite::followed_by);
                 due.is_tried = false;
                 due.number = number;
                 due.since = now;
