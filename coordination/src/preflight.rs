@@ -200,8 +200,12 @@ fn with_context(error: Error, store: &Store) -> Error {
 }
 
 fn check_capabilities(store: &Store) -> Result<()> {
-    for capability in [Capability::Linearizable, Capability::ConditionalPut] {
-        let capabilities = store.capabilities();
+    let capabilities = store.capabilities();
+    if capabilities.supports(Capability::LatestReads) && capabilities.supports(Capability::ConditionalPut) {
+        // Locks could use the latest handle, but their holders would then read through this one.
+        return store.require(Capability::Linearizable).map_err(|error| with_context(error, store));
+    }
+    for capability in [Capability::ConditionalPut, Capability::Linearizable] {
         if !capabilities.supports(capability) {
             let message = match capabilities.weakened_by(capability) {
                 Some(layer) => format!(

@@ -33,7 +33,8 @@ use crate::{
 /// - **C1: Linearizable per key.** After a write is acknowledged, every later read of the key
 ///   returns that write or a newer one. This holds for all handles, processes and hosts. An adapter
 ///   or a layer that weakens this does not claim [`Linearizable`](crate::Capability::Linearizable).
-///   It should still use no cache or replica for a read with [`is_latest`](GetOptions::is_latest).
+///   If it claims [`LatestReads`](crate::Capability::LatestReads), the promise still holds for the
+///   calls with [`is_latest`](GetOptions::is_latest).
 /// - **C2: Atomic values.** A read returns one complete value as a writer wrote it, never a mixture
 ///   of two writes or a part of one. This also holds if a writer is killed while it writes.
 /// - **C3: Exact preconditions.** If any number of writers race with the same precondition, exactly

@@ -35,6 +35,24 @@ pub enum Operation {
 }
 
 impl Operation {
+    /// Sets [`is_latest`](GetOptions::is_latest) in the options.
+    pub fn set_latest(&mut self) {
+        match self {
+            Self::Get(_, GetOptions { is_latest, .. })
+            | Self::Put(_, _, PutOptions { is_latest, .. })
+            | Self::Delete(_, DeleteOptions { is_latest, .. }) => *is_latest = true,
+        }
+    }
+
+    /// Returns [`is_latest`](GetOptions::is_latest) of the options.
+    pub fn is_latest(&self) -> bool {
+        match self {
+            Self::Get(_, GetOptions { is_latest, .. })
+            | Self::Put(_, _, PutOptions { is_latest, .. })
+            | Self::Delete(_, DeleteOptions { is_latest, .. }) => *is_latest,
+        }
+    }
+
     /// Returns the key that the operation reads, writes or deletes.
     pub fn key(&self) -> &Key {
         match self {

@@ -36,11 +36,16 @@ pub enum Capability {
     /// The segments of a key can be empty, `.` or `..`, as in `a/`, `a//b` and `../a` (C8). Without
     /// it, such keys are refused.
     AllKeys,
+    /// Calls with [`is_latest`](crate::GetOptions::is_latest) are linearizable, so the store has a
+    /// [`latest`](crate::Store::latest) handle (C1).
+    ///
+    /// [`Linearizable`](Self::Linearizable) implies it. Removing either one removes both.
+    LatestReads,
 }
 
 impl Capability {
     /// Every capability, in the order of the enum.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Linearizable,
         Self::ConditionalPut,
         Self::ConditionalDelete,
@@ -51,6 +56,7 @@ impl Capability {
         Self::ExactListSizes,
         Self::Watch,
         Self::AllKeys,
+        Self::LatestReads,
     ];
 
     /// Returns the name used in messages and machine-readable output, such as `conditional-put`.
@@ -66,6 +72,7 @@ impl Capability {
             Self::ExactListSizes => "exact-list-sizes",
             Self::Watch => "watch",
             Self::AllKeys => "all-keys",
+            Self::LatestReads => "latest-reads",
         }
     }
 
@@ -94,6 +101,8 @@ impl fmt::Display for Capability {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Capabilities {
     bits: u32,
+    /// The capabilities that only the latest handle has, other than `Linearizable`.
+    latest_bits: u32,
     limits: Limits,
     is_volatile: bool,
     has_single_puts: bool,
@@ -140,6 +149,7 @@ impl Capabilities {
     pub const fn none(limits: Limits) -> Self {
         Self {
             bits: 0,
+            latest_bits: 0,
             limits,
             is_volatile: false,
             has_single_puts: false,
@@ -154,6 +164,9 @@ impl Capabilities {
     /// Adds `capability`.
     #[must_use]
     pub const fn with(mut self, capability: Capability) -> Self {
+        if matches!(capability, Capability::Linearizable) {
+            self = self.with(Capability::LatestReads);
+        }
         self.removed_by[capability as usize] = None;
         self.is_volatile &= !matches!(capability, Capability::Durable);
         Self { bits: self.bits | capability.bit(), ..self }
@@ -222,7 +235,13 @@ impl Capabilities {
     /// Removes `capability`.
     #[must_use]
     pub const fn without(self, capability: Capability) -> Self {
-        Self { bits: self.bits & !capability.bit(), ..self }
+        let removed = match capability {
+            Capability::Linearizable | Capability::LatestReads => {
+                Capability::Linearizable.bit() | Capability::LatestReads.bit()
+            }
+            _ => capability.bit(),
+        };
+        Self { bits: self.bits & !removed, latest_bits: self.latest_bits & !removed, ..self }
     }
 
     /// Removes `capabilities` and records that a layer is the reason.
@@ -231,20 +250,34 @@ impl Capabilities {
     /// is only recorded for the capabilities that were claimed. See
     /// [`weakened_by`](Self::weakened_by).
     #[must_use]
-    pub const fn weakened<const N: usize>(
-        mut self,
-        layer: &'static str,
-        capabilities: [Capability; N],
-    ) -> Self {
-        let mut index = 0;
+    pub const fn weakened<const N: usize>(self, layer: &'static str, capabilities: [Capability; N]) -> Self {
+        let (mut weakened, mut index) = (self, 0);
         while index < N {
-            if self.supports(capabilities[index]) {
-                self.bits &= !capabilities[index].bit();
-                self.removed_by[capabilities[index] as usize] = Some(layer);
-            }
+            weakened = weakened.without(capabilities[index]);
             index += 1;
         }
-        self
+        weakened.attributed_to(layer, &self)
+    }
+
+    /// Works like [`weakened`](Self::weakened), but the [`latest`](crate::Store::latest) handle
+    /// keeps the capabilities.
+    ///
+    /// The layer must keep their promises for each call with
+    /// [`is_latest`](crate::GetOptions::is_latest).
+    #[must_use]
+    pub fn relaxed<const N: usize>(self, layer: &'static str, capabilities: [Capability; N]) -> Self {
+        let removed = self.bits & capabilities.into_iter().fold(0, |bits, it| bits | it.bit());
+        let latest_bits = self.latest_bits | removed & !Capability::Linearizable.bit();
+        Self { bits: self.bits & !removed, latest_bits, ..self }.attributed_to(layer, &self)
+    }
+
+    /// Returns the capabilities of the [`latest`](crate::Store::latest) handle.
+    pub(crate) fn of_latest(self) -> Self {
+        if !self.supports(Capability::LatestReads) {
+            return self;
+        }
+        let restored = Capability::ALL.into_iter().filter(|it| self.latest_bits & it.bit() != 0);
+        restored.fold(Self { latest_bits: 0, ..self }, Self::with).with(Capability::Linearizable)
     }
 
     /// Returns what both stores claim, with the lower limit of each kind.
@@ -254,6 +287,7 @@ impl Capabilities {
     pub fn intersection(self, other: Self) -> Self {
         Self {
             bits: self.bits & other.bits,
+            latest_bits: self.latest_bits & (other.bits | other.latest_bits) | other.latest_bits & self.bits,
             limits: self.limits.min(other.limits),
             is_volatile: self.is_volatile || other.is_volatile,
             has_single_puts: self.has_single_puts && other.has_single_puts,
@@ -269,13 +303,23 @@ impl Capabilities {
     ///
     /// Errors use it to say which layer to leave out.
     pub fn weakened_by(&self, capability: Capability) -> Option<&'static str> {
-        self.removed_by[capability as usize]
+        match capability {
+            // To leave out a fast cache would not help while another layer has no latest reads.
+            Capability::Linearizable => self.removed_by[Capability::LatestReads as usize],
+            _ => None,
+        }
+        .or(self.removed_by[capability as usize])
     }
 
     /// Records that `layer` has removed the capabilities of `inner` that lack another reason.
-    pub(crate) fn attributed_to(mut self, layer: &'static str, inner: &Self) -> Self {
-        for removed in (Self { bits: inner.bits & !self.bits, ..self }).iter() {
-            self.removed_by[removed as usize].get_or_insert(layer);
+    pub(crate) const fn attributed_to(mut self, layer: &'static str, inner: &Self) -> Self {
+        let mut removed = inner.bits & !self.bits;
+        while removed != 0 {
+            let reason = &mut self.removed_by[removed.trailing_zeros() as usize];
+            if reason.is_none() {
+                *reason = Some(layer);
+            }
+            removed &= removed - 1;
         }
         self
     }
@@ -401,10 +445,33 @@ mod tests {
             Capabilities::none(Limits::default()).with(Capability::Linearizable).with(Capability::Watch);
         let cached = both.with_limits(limits).weakened("the cache", [Capability::Watch]);
         for common in [both.intersection(cached), cached.intersection(both)] {
-            assert_eq!(common.iter().collect::<Vec<_>>(), [Capability::Linearizable]);
+            assert_eq!(
+                common.iter().collect::<Vec<_>>(),
+                [Capability::Linearizable, Capability::LatestReads]
+            );
             assert_eq!(common.limits(), limits);
             assert_eq!(common.weakened_by(Capability::Watch), Some("the cache"));
         }
+    }
+
+    #[test]
+    fn latest_handle_regains_only_relaxed_capabilities() {
+        use Capability::{Durable, LatestReads, Linearizable};
+        let store = Capabilities::none(Limits::default()).with(Linearizable).with(Durable);
+        let batched = store.relaxed("the batch", [Linearizable, Durable]);
+        assert!(batched.iter().eq([LatestReads]));
+        for (capabilities, expected) in [
+            (batched, &[Linearizable, Durable, LatestReads][..]),
+            (batched.intersection(store), &[Linearizable, Durable, LatestReads]),
+            (store.without(Durable).intersection(batched), &[Linearizable, LatestReads]),
+            (batched.without(Durable), &[Linearizable, LatestReads]),
+            (batched.without(Linearizable), &[]),
+            (store.without(Linearizable), &[Durable]),
+            (store.without(Linearizable).with(LatestReads), &[Linearizable, Durable, LatestReads]),
+        ] {
+            assert_eq!(Vec::from_iter(capabilities.of_latest().iter()), expected);
+        }
+        assert_eq!(batched.weakened("top", [Linearizable]).weakened_by(Linearizable), Some("top"));
     }
 
     #[test]

@@ -115,6 +115,14 @@ pub trait Middleware: Sized + Send + Sync + 'static {
         inner.batch(operations, BatchOptions::atomic()).await
     }
 
+    /// Waits until all acknowledged writes are stored. A middleware that delays work does it here.
+    ///
+    /// # Errors
+    /// As for [`StorageAdapter::flush`].
+    async fn flush(&self, inner: &dyn StorageAdapter) -> Result<()> {
+        inner.flush().await
+    }
+
     /// Converts the middleware into a layer for [`Store::layer`](crate::Store::layer).
     fn into_layer(self) -> impl Layer {
         |inner| Arc::new(MiddlewareAdapter { middleware: self, inner }) as Arc<dyn StorageAdapter>
@@ -142,7 +150,7 @@ impl<M> fmt::Display for MiddlewareAdapter<M> {
 #[deny(clippy::missing_trait_methods)]
 impl<M: Middleware> StorageAdapter for MiddlewareAdapter<M> {
     forward_calls!([list_level] to None);
-    forward_calls!([flush, watch, process_registry, backend_of] to self.inner);
+    forward_calls!([watch, process_registry, backend_of] to self.inner);
 
     fn capabilities(&self) -> Capabilities {
         let inner = self.inner.capabilities();
@@ -188,6 +196,10 @@ impl<M: Middleware> StorageAdapter for MiddlewareAdapter<M> {
             Some(rejected) => rejected,
             None => self.middleware.atomic_batch(&*self.inner, operations).await,
         }
+    }
+
+    async fn flush(&self) -> Result<()> {
+        self.middleware.flush(&*self.inner).await
     }
 
     fn accepts_conditions(&self) -> bool {

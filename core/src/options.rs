@@ -47,7 +47,8 @@ pub struct GetOptions {
     pub if_none_match: Option<Version>,
     /// Asks the store that decides the writes of the key, and no cache, replica or lagging member.
     ///
-    /// It changes nothing in a [`Linearizable`](crate::Capability::Linearizable) store.
+    /// It changes nothing in a [`Linearizable`](crate::Capability::Linearizable) store. A store
+    /// without [`LatestReads`](crate::Capability::LatestReads) can still return an old value.
     pub is_latest: bool,
     /// Whether the key must have the version `if_none_match`, or be missing if that is `None`.
     pub(crate) is_condition: bool,
@@ -108,6 +109,8 @@ pub struct PutOptions {
     ///
     /// Requires [`Capability::Attributes`](crate::Capability::Attributes), unless the set is empty.
     pub attributes: Attributes,
+    /// Stores the write before the call returns, also behind a layer that delays writes.
+    pub is_latest: bool,
     /// `true` if the put only tests the store. An adapter may then report a conflict without a
     /// check whether a proxy has sent the request twice.
     ///
@@ -175,12 +178,14 @@ impl From<Precondition> for PutOptions {
 pub struct DeleteOptions {
     /// Deletes the value only if it has this version. `None` deletes any version.
     pub if_match: Option<Version>,
+    /// Works like [`PutOptions::is_latest`].
+    pub is_latest: bool,
 }
 
 impl DeleteOptions {
     /// Deletes the value only if it still has `version`.
     pub fn matching(version: Version) -> Self {
-        Self { if_match: Some(version) }
+        Self { if_match: Some(version), ..Self::default() }
     }
 
     /// Returns the equivalent [`Precondition`].

@@ -3,6 +3,7 @@
 mod batch;
 mod delimited_list;
 mod hot_key;
+mod latest;
 mod levels;
 mod moment;
 mod request;
@@ -193,6 +194,11 @@ impl Store {
             return Ok(());
         }
         let message = match capabilities.weakened_by(capability) {
+            layer if capabilities.of_latest().supports(capability) => format!(
+                "{} removes {capability}, which is needed here; use `store.latest()` (in the command: \
+                 --latest), or a stack without it",
+                layer.unwrap_or("a layer")
+            ),
             Some(layer) => {
                 format!(
                     "{layer} removes {capability}, which is needed here; use a stack without it, or a separate store"

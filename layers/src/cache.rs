@@ -53,8 +53,9 @@ use entries::{CacheCounters, CacheEntries};
 ///
 /// Revalidation weakens none. Bounded staleness removes
 /// [`Linearizable`](leasehold_core::Capability::Linearizable), so leases, locks and elections
-/// refuse the store. It also removes [`Watch`](leasehold_core::Capability::Watch), because a
-/// notified watcher would read the old value from the cache.
+/// need [`Store::latest`](leasehold_core::Store::latest). It also removes
+/// [`Watch`](leasehold_core::Capability::Watch), because a notified watcher would read the old
+/// value from the cache.
 ///
 /// # Cancel safety
 ///

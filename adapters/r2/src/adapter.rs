@@ -20,7 +20,7 @@ impl StorageAdapter for R2 {
     fn capabilities(&self) -> Capabilities {
         let capabilities = self.bucket.capabilities();
         if self.edge.is_some() {
-            capabilities.weakened("the edge cache", [Capability::Linearizable])
+            capabilities.relaxed("the edge cache", [Capability::Linearizable])
         } else {
             capabilities
         }

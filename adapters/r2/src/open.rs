@@ -118,7 +118,8 @@ impl R2Builder {
     ///
     /// Reads can then return old values. So the store does not have
     /// [`Linearizable`](leasehold_core::Capability::Linearizable), and leases, locks and elections
-    /// reject it. Writes go to the bucket and purge the cache.
+    /// need [`Store::latest`](leasehold_core::Store::latest). Writes go to the bucket and purge the
+    /// cache.
     pub fn edge(mut self, url: impl Into<String>, token: impl Into<String>) -> Self {
         self.edge = Some((url.into(), token.into()));
         self

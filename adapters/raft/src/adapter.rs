@@ -150,8 +150,14 @@ impl GroupStore {
         let messages = self.to_messages(operations).await?;
         let has_conditions = messages.iter().any(BatchOperation::is_condition);
         let kind = if has_conditions { CommandKind::ConditionalBatch } else { CommandKind::Batch };
-        let command =
-            |id| kind(BatchRequest { id: Some(id), atomic, operations: messages.clone(), min_index: None });
+        let command = |id| {
+            kind(BatchRequest {
+                id: Some(id),
+                atomic,
+                operations: messages.clone(),
+                ..BatchRequest::default()
+            })
+        };
         let has_writes = !messages.iter().all(BatchOperation::is_read);
         let response = if has_writes {
             self.write(command).await?
@@ -193,7 +199,7 @@ impl StorageAdapter for GroupStore {
         let all = Capability::ALL.into_iter().fold(Capabilities::none(limits), Capabilities::with);
         match self.consistency {
             ReadConsistency::Latest => all,
-            _ => all.without(Capability::Linearizable),
+            _ => all.relaxed("reading from one member", [Capability::Linearizable]),
         }
     }
 

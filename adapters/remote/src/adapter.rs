@@ -86,7 +86,8 @@ impl StorageAdapter for Remote {
     async fn put(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
         let target = PutTarget::new(key, &options);
         let size = body.size();
-        let start = |id| PutStart { id: Some(id), target: Some(target.clone()), size };
+        let start =
+            |id| PutStart { id: Some(id), target: Some(target.clone()), size, latest: options.is_latest };
         let report = || {
             let progress = options.progress.clone();
             move |_: &PutRequest| progress.iter().for_each(UploadProgress::report)
@@ -118,8 +119,8 @@ impl StorageAdapter for Remote {
     }
 
     async fn delete(&self, key: &Key, options: DeleteOptions) -> Result<()> {
-        let target = DeleteTarget::new(key, options);
-        let request = |id| DeleteRequest { id: Some(id), target: Some(target.clone()) };
+        let (latest, target) = (options.is_latest, DeleteTarget::new(key, options));
+        let request = |id| DeleteRequest { id: Some(id), target: Some(target.clone()), latest };
         let response = self.0.client.write_message(request).await;
         response.map(drop).map_err(self.annotate("delete", key))
     }

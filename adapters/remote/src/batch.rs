@@ -52,7 +52,7 @@ impl Remote {
     ) -> Result<Vec<Result<Outcome>>> {
         let mut remaining_bytes = MAX_BATCH_BYTES;
         let mut messages = Vec::with_capacity(operations.len());
-        let is_latest = operations.iter().any(|it| matches!(it, Operation::Get(_, get) if get.is_latest));
+        let latest = operations.iter().any(Operation::is_latest);
         for operation in operations {
             remaining_bytes =
                 remaining_bytes.checked_sub(size_without_content(&operation)).ok_or_else(too_large)?;
@@ -62,8 +62,8 @@ impl Remote {
             }
             messages.push(message);
         }
-        let (atomic, min_index) = (options.atomic, self.min_index(is_latest));
-        let request = |id| BatchRequest { id, atomic, operations: messages.clone(), min_index };
+        let (atomic, min_index) = (options.atomic, self.min_index(latest));
+        let request = |id| BatchRequest { id, atomic, operations: messages.clone(), min_index, latest };
         let has_writes = !messages.iter().all(BatchOperation::is_read);
         let response = match has_writes {
             false => self.0.client.read(|calls| calls.unary(request(None))).await?,

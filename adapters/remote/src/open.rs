@@ -139,8 +139,8 @@ impl RemoteBuilder {
     /// Sets which values the reads from a Raft cluster return. The default is the latest ones.
     ///
     /// With another choice, the store is not [`Linearizable`](Capability::Linearizable) and has no
-    /// notifications, so locks and leases refuse it. Atomic batches still ask a majority. Other
-    /// servers return the latest values.
+    /// notifications, so locks and leases need [`Store::latest`](leasehold_core::Store::latest).
+    /// Atomic batches still ask a majority. Other servers return the latest values.
     pub fn consistency(mut self, consistency: Consistency) -> Self {
         self.consistency = consistency;
         self
@@ -234,8 +234,10 @@ impl RemoteBuilder {
         };
         let mut capabilities = client.connect().await?;
         if self.consistency != Consistency::Latest {
-            let lost = [Capability::Linearizable, Capability::Watch];
-            capabilities = capabilities.weakened("the setting `consistency`", lost);
+            let setting = "the setting `consistency`";
+            capabilities = capabilities
+                .relaxed(setting, [Capability::Linearizable])
+                .weakened(setting, [Capability::Watch]);
         }
         let watches = Arc::new(Semaphore::new(MAX_WATCHES));
         Ok(Remote(Arc::new(Inner { url, client, link, capabilities, watches })))

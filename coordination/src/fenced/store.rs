@@ -33,7 +33,8 @@ const MAX_KEYS: usize = 65_536;
 /// A store in which every write carries a fencing token and is conditional.
 ///
 /// Create one with [`Lease::fenced`](crate::Lease::fenced), [`Lock::fenced`](crate::Lock::fenced)
-/// or [`Leadership::fenced`](crate::Leadership::fenced).
+/// or [`Leadership::fenced`](crate::Leadership::fenced). It uses the [latest](Store::latest) handle
+/// of its store.
 ///
 /// Clones and [namespaces](FencedStore::namespace) share one cache. Their writers of one key wait
 /// for each other, except in transactions. So create the store once, and clone it for each task. A
@@ -127,7 +128,7 @@ impl FencedStore {
     ) -> Self {
         let (sealed, queues, placement, read_limit) = Default::default();
         let (lease, validity, cells) = (lease.into(), Some(validity), cells.handle());
-        Self { store, lease, token, validity, sealed, queues, cells, placement, read_limit }
+        Self { store: store.latest(), lease, token, validity, sealed, queues, cells, placement, read_limit }
     }
 
     /// Returns this store with a cache that other holders on the same [`Store`] use, too.
@@ -372,9 +373,9 @@ impl FencedStore {
         let missing = [Capability::Linearizable, Capability::ConditionalPut]
             .into_iter()
             .find(|capability| !capabilities.supports(*capability));
-        match missing {
-            Some(capability) => Err(self.with_context(Error::unsupported(capability), &key)),
-            None => Ok(key),
+        match missing.map(|capability| self.store.require(capability)) {
+            Some(Err(error)) => Err(self.with_context(error, &key)),
+            _ => Ok(key),
         }
     }
 

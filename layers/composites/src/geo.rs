@@ -62,7 +62,8 @@ pub use pattern_change::GeoPatternChange;
 /// Each store must be [`Linearizable`](Capability::Linearizable), and have
 /// [`ConditionalPut`](Capability::ConditionalPut) and [`Attributes`](Capability::Attributes). The
 /// result claims what all stores claim, except `Linearizable`, [`Watch`](Capability::Watch) and
-/// [`AtomicBatch`](Capability::AtomicBatch). So leases and locks need one of the stores itself.
+/// [`AtomicBatch`](Capability::AtomicBatch). So leases and locks need [`Store::latest`], which a
+/// store with multi-primary keys lacks. Their records are in the primary region of their keys.
 ///
 /// # Cost
 ///

@@ -188,7 +188,7 @@ impl Mirror {
     ///
     /// A value from a replica can be old, so the store is not
     /// [`Linearizable`](Capability::Linearizable) any more, and has no notifications. Leases and
-    /// locks need a mirror without this setting. Writes with a condition are still exact.
+    /// locks need [`Store::latest`]. Writes with a condition are still exact.
     ///
     /// After 5 failures in a row, reads ask the primary only once in 5 s to 60 s. A replica returns
     /// that a key does not exist only if a [sync](MirrorStore::run) over it was complete at some

@@ -25,7 +25,7 @@ mod write;
 use std::{num::NonZeroU64, sync::Arc, time::Duration};
 
 use leasehold_core::{
-    BoxFuture, Capability, Result, Store,
+    Backend, BoxFuture, Capability, Result, Store,
     safety::{Kind, Refusal, Role, check_outlasts},
 };
 
@@ -229,7 +229,15 @@ impl Tiered {
         use Capability::{Attributes, ConditionalPut, ExactListSizes, Linearizable, UniqueVersions};
         check_outlasts(&self.cold, &self.hot)?;
         let required = [Linearizable, ConditionalPut, UniqueVersions, Attributes, ExactListSizes];
-        required.into_iter().try_for_each(|capability| self.hot.require(capability))
+        required.into_iter().try_for_each(|capability| self.hot.require(capability)).map_err(|error| {
+            match self.hot.capabilities().backend() {
+                Backend::Bucket => error.with_next_step(
+                    "a bucket can only be the cold store of tiers, so use a directory or a database as the \
+                     hot store",
+                ),
+                _ => error,
+            }
+        })
     }
 
     fn gates(&self) -> Gates<'_> {

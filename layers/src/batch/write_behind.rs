@@ -83,7 +83,8 @@ impl WriteBehindAdapter {
     }
 
     async fn put_inner(&self, key: &Key, body: Body, options: PutOptions) -> Result<Version> {
-        let Some(hold) = self.hold_time(key).filter(|_| options.precondition == Precondition::None) else {
+        let may_wait = options.precondition == Precondition::None && !options.is_latest;
+        let Some(hold) = self.hold_time(key).filter(|_| may_wait) else {
             return self.put_through(key, body, options).await;
         };
         let bytes = match body.try_into_bytes() {
@@ -101,7 +102,7 @@ impl WriteBehindAdapter {
     }
 
     async fn delete_inner(&self, key: &Key, options: DeleteOptions) -> Result<()> {
-        match self.hold_time(key).filter(|_| options.if_match.is_none()) {
+        match self.hold_time(key).filter(|_| options.if_match.is_none() && !options.is_latest) {
             Some(hold) => {
                 self.validate_key(key)?;
                 self.enqueue(key, WriteRequest::Delete(options), hold, CachedRead::Absent).await
@@ -134,7 +135,7 @@ impl StorageAdapter for WriteBehindAdapter {
 
     fn capabilities(&self) -> Capabilities {
         let removed = [Capability::Linearizable, Capability::Durable];
-        self.inner().capabilities().weakened("the write-behind batch", removed)
+        self.inner().capabilities().relaxed("the write-behind batch", removed)
     }
 
     async fn head(&self, key: &Key) -> Result<Option<Metadata>> {
@@ -149,7 +150,10 @@ impl StorageAdapter for WriteBehindAdapter {
     }
 
     async fn get(&self, key: &Key, options: GetOptions) -> Result<GetResult> {
-        if let Some(value) = self.overlay.pending(key) {
+        if options.is_latest {
+            // A pending write can still fail. A closed layer has none, and can be read.
+            _ = self.dispatcher.drain_keys(std::slice::from_ref(key)).await;
+        } else if let Some(value) = self.overlay.pending(key) {
             return value
                 .to_result(&options)
                 .map_err(|error| error.with_context("get", key).with_store(self));

@@ -159,8 +159,8 @@ impl StorageAdapter for CacheAdapter {
         match self.mode {
             Mode::Revalidate => self.inner().capabilities(),
             Mode::BoundedStaleness => {
-                let removed = [Capability::Linearizable, Capability::Watch];
-                self.inner().capabilities().weakened("the cache of bounded staleness", removed)
+                let (layer, inner) = ("the cache of bounded staleness", self.inner().capabilities());
+                inner.relaxed(layer, [Capability::Linearizable]).weakened(layer, [Capability::Watch])
             }
         }
     }

@@ -51,6 +51,7 @@ fn commands_of_format_1_keep_their_bytes() {
     let kinds = [
         CommandKind::StartSession(1),
         CommandKind::Batch(BatchRequest {
+            latest: false,
             id: ID,
             atomic: true,
             operations: vec![get, put],

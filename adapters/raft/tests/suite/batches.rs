@@ -30,7 +30,7 @@ async fn mixed_batch_performs_each_write_once() {
         operations.push(to_message(operation, 100).await.unwrap());
     }
     let id = Some(WriteId { session, number: 0, first_open: 0 });
-    let request = BatchRequest { id, atomic: false, operations, min_index: None };
+    let request = BatchRequest { id, atomic: false, operations, ..BatchRequest::default() };
     let results = calls.clone().unary(request.clone()).await.unwrap().results;
     assert_eq!(results[1].value.as_ref().unwrap().content, "value");
     // The response was lost.

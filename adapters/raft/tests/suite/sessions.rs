@@ -70,7 +70,7 @@ fn get(key: &str) -> Operation {
 async fn large_batch(calls: &Calls) -> BatchRequest {
     let put = Operation::Put(Key::new("small").unwrap(), Body::from("1"), PutOptions::default());
     let operations = vec![to_message(get("large"), 1).await.unwrap(), to_message(put, 1).await.unwrap()];
-    BatchRequest { id: first_id(calls).await, atomic: true, operations, min_index: None }
+    BatchRequest { id: first_id(calls).await, atomic: true, operations, ..BatchRequest::default() }
 }
 
 /// Sends an atomic batch, and returns the result of its last operation.

@@ -154,6 +154,9 @@ pub struct PutStart {
     /// The size of the content in bytes, if it is known in advance.
     #[prost(uint64, optional, tag = "3")]
     pub size: ::core::option::Option<u64>,
+    /// Stores the write before the response, also behind a layer that delays writes.
+    #[prost(bool, tag = "4")]
+    pub latest: bool,
 }
 /// The key of a put, its condition, and the attributes of the new value.
 #[derive(Eq, Hash)]
@@ -179,6 +182,9 @@ pub struct DeleteRequest {
     pub id: ::core::option::Option<WriteId>,
     #[prost(message, optional, tag = "2")]
     pub target: ::core::option::Option<DeleteTarget>,
+    /// Stores the write before the response, also behind a layer that delays writes.
+    #[prost(bool, tag = "3")]
+    pub latest: bool,
 }
 /// The key of a delete, and its condition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -212,6 +218,9 @@ pub struct BatchRequest {
     /// Allows a local read at a member that has applied this log entry.
     #[prost(uint64, optional, tag = "4")]
     pub min_index: ::core::option::Option<u64>,
+    /// Applies `latest` of a get, a put or a delete to all operations.
+    #[prost(bool, tag = "5")]
+    pub latest: bool,
 }
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]

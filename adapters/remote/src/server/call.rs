@@ -151,12 +151,13 @@ impl Call {
             return Err(Status::invalid_argument("the request is empty"));
         };
         let PutRequest { start, content, is_last } = first.map_err(|error| to_status(&error))?;
-        let PutStart { id, target, size } = start.unwrap_or_default();
+        let PutStart { id, target, size, latest } = start.unwrap_or_default();
         let fingerprint =
             Fingerprint { is_partial: !is_last, ..self.fingerprint(("put", &target, &content)) };
         let call = self.clone();
         self.write(id, fingerprint, async move |adapter| {
-            let (key, options) = required(target)?.into_parts()?;
+            let (key, mut options) = required(target)?.into_parts()?;
+            options.is_latest = latest;
             call.caller.access.check_write(&key)?;
             let body = if is_last {
                 Body::from_bytes(content)
@@ -171,11 +172,12 @@ impl Call {
 
     pub(super) async fn delete(
         self,
-        DeleteRequest { id, target }: DeleteRequest,
+        DeleteRequest { id, target, latest }: DeleteRequest,
     ) -> Result<WriteResponse, Status> {
         let call = self.clone();
         self.write(id, self.fingerprint(("delete", &target)), async move |adapter| {
-            let (key, options) = required(target)?.into_parts()?;
+            let (key, mut options) = required(target)?.into_parts()?;
+            options.is_latest = latest;
             call.caller.access.check_write(&key)?;
             adapter.delete(&key, options).await.map(|()| WriteResponse::default())
         })
@@ -198,7 +200,7 @@ impl Call {
         self,
         Bounded(request): Bounded<BatchRequest>,
     ) -> Result<WriteResponse, Status> {
-        let BatchRequest { id, atomic, operations, min_index } =
+        let BatchRequest { id, atomic, operations, min_index, latest } =
             request.map_err(|error| to_status(&error))?;
         // The store would refuse it too, but with an error for each operation.
         let limit = self.adapter().capabilities().limits().max_batch_operations;
@@ -207,13 +209,13 @@ impl Call {
             return Err(to_status(&Error::invalid_input(message)));
         }
         if operations.iter().all(BatchOperation::is_read) {
-            let results = self.perform_batch(&*self.reader(min_index), atomic, operations).await;
+            let results = self.perform_batch(&*self.reader(min_index), atomic, latest, operations).await;
             return results.map_err(|error| to_status(&error));
         }
         let call = self.clone();
         let fingerprint = self.fingerprint(("batch", atomic, &operations));
         self.write(id, fingerprint, async move |adapter| {
-            call.perform_batch(&*adapter, atomic, operations).await
+            call.perform_batch(&*adapter, atomic, latest, operations).await
         })
         .await
     }
@@ -222,6 +224,7 @@ impl Call {
         &self,
         adapter: &dyn StorageAdapter,
         atomic: bool,
+        latest: bool,
         operations: Vec<BatchOperation>,
     ) -> Result<WriteResponse> {
         // Such a store would take a condition for a get, and write although it does not hold.
@@ -231,8 +234,9 @@ impl Call {
         let mut options = BatchOptions::default();
         options.atomic = atomic;
         let operations = operations.into_iter().map(|operation| self.to_operation(operation));
-        let (operations, is_replicated) =
-            (operations.collect::<Result<_>>()?, self.shared.replicated.is_some());
+        let (mut operations, is_replicated) =
+            (operations.collect::<Result<Vec<_>>>()?, self.shared.replicated.is_some());
+        operations.iter_mut().filter(|_| latest).for_each(Operation::set_latest);
         let results = batch::perform(adapter, operations, options, is_replicated).await?;
         Ok(WriteResponse { results, ..WriteResponse::default() })
     }

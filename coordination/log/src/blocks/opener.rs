@@ -15,7 +15,7 @@ use super::Member;
 use crate::{retry::retry, segment::MAX_SEGMENT_BYTES};
 
 type Open = dyn Fn(String) -> BoxFuture<'static, Result<Store>> + Send + Sync;
-type CheckRole = fn(String) -> BoxFuture<'static, Result<()>>;
+type CheckRole = dyn Fn(String) -> BoxFuture<'static, Result<()>> + Send + Sync;
 
 /// The way in which this process opens the [block stores](crate::BlockStores) of logs.
 ///
@@ -23,7 +23,7 @@ type CheckRole = fn(String) -> BoxFuture<'static, Result<()>>;
 #[derive(Clone, Default)]
 pub struct Opener {
     open: Option<Arc<Open>>,
-    check_role: Option<CheckRole>,
+    check_role: Option<Arc<CheckRole>>,
     opened: Arc<Mutex<HashMap<String, Store>>>,
 }
 
@@ -45,8 +45,11 @@ impl Opener {
     /// The log itself sees no role below the layers of a block store, or around its prefix.
     #[doc(hidden)]
     #[must_use]
-    pub fn checking_roles(self, check: CheckRole) -> Self {
-        Self { check_role: Some(check), ..self }
+    pub fn checking_roles(
+        self,
+        check: impl Fn(String) -> BoxFuture<'static, Result<()>> + Send + Sync + 'static,
+    ) -> Self {
+        Self { check_role: Some(Arc::new(check)), ..self }
     }
 
     /// Fails for the default, which opens no store.
@@ -95,7 +98,7 @@ impl Opener {
     /// Refuses a block store that was migrated, or has become a part of a combined store.
     pub(crate) async fn check_is_whole(&self, address: &str, store: &Store) -> Result<()> {
         // A record that was written through other layers cannot be read.
-        let role = match (Membership::read_outermost(store).await.unwrap_or_default(), self.check_role) {
+        let role = match (Membership::read_outermost(store).await.unwrap_or_default(), &self.check_role) {
             (Some(member), _) if !member.has_all_values() => member.to_string(),
             (_, Some(check))
                 if check(address.to_owned()).await.is_err_and(|it| it.kind() == ErrorKind::InvalidInput) =>

@@ -122,6 +122,11 @@ impl Tiers {
             if options.if_none_match.as_ref() == Some(&stub.version) {
                 return Ok(GetResult::NotModified);
             }
+            // This is `head` of a latest handle.
+            if options.is_latest && options.range == ByteRange::from(0..0) {
+                let metadata = stub.metadata(stored, &self.attributes);
+                return Ok(GetResult::Found(Object::new(metadata, 0..0, Vec::new().into())));
+            }
             if let Some(object) = self.get_cold(key, options.range, &stub, stored).await? {
                 return Ok(GetResult::Found(object));
             }

@@ -202,10 +202,11 @@ impl StorageAdapter for MirrorAdapter {
         let limits = primary.limits();
         let max_attributes_bytes = limits.max_attributes_bytes.saturating_sub(ATTRIBUTE_BYTES);
         let mirror = primary.with_limits(Limits { max_attributes_bytes, ..limits });
+        let layer =
+            if self.is_region { "a store in several regions" } else { "a mirror that reads from replicas" };
         match self.reads {
             None if !self.is_region => mirror,
-            _ => mirror
-                .weakened("a mirror that reads from replicas", [Capability::Linearizable, Capability::Watch]),
+            _ => mirror.relaxed(layer, [Capability::Linearizable]).weakened(layer, [Capability::Watch]),
         }
     }
 
