@@ -20,7 +20,7 @@ use leasehold::{
     GetResult, Key, Limits, ListOptions, Metadata, Object, PutOptions, Result, StorageAdapter, Store,
     Version, async_trait,
 };
-use leasehold_conformance::{Effort, Fixture, Options, Subject};
+use leasehold_conformance::{Effort, Fixture, Options, Subject, Use};
 
 /// Values are held in memory while they are written.
 const MAX_VALUE_BYTES: u64 = 64 << 20;
@@ -108,9 +108,13 @@ impl StorageAdapter for Table {
 async fn main() -> ExitCode {
     let subject = Subject::new("table", || async {
         let store = Store::new(Table::default());
-        Ok(Fixture::new(move || ready(Ok(store.clone()))))
+        // With a server, this line tests lost responses: `Fixture::over_tcp(server, Table::connect)`
+        Ok(Fixture::new(move || ready(Ok(store.clone()))).without_network())
     });
-    let report = leasehold_conformance::run(&subject, &Options::default().effort(Effort::Light)).await;
+    let options = Options::default().effort(Effort::Light).until_decided();
+    let report = leasehold_conformance::run(&subject, &options).await;
     println!("{report}");
+    let verdict = report.verdict(Use::Locks);
+    println!("for locks: {}", verdict.why().unwrap_or_else(|| verdict.name().to_owned()));
     if report.passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

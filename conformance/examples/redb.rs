@@ -197,7 +197,7 @@ fn subject() -> Subject {
     Subject::new("redb", || async {
         let folder = tempfile::tempdir().map_err(failure)?;
         let store = Store::new(Redb::create(&folder.path().join("store.redb"))?);
-        Ok(Fixture::new(move || std::future::ready(Ok(store.clone()))).guarded_by(folder))
+        Ok(Fixture::new(move || std::future::ready(Ok(store.clone()))).without_network().guarded_by(folder))
     })
 }
 

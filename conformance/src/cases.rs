@@ -12,9 +12,10 @@ mod histories;
 mod increments;
 mod keys;
 mod large_writes;
+mod latest;
 mod limits;
 mod lists;
-mod lost_responses;
+pub(crate) mod lost_responses;
 mod missing_keys;
 mod preconditions;
 mod random_calls;
@@ -35,6 +36,7 @@ use crate::Case;
 pub fn cases() -> Vec<Case> {
     let topics: &[&[Case]] = &[
         visibility::CASES,
+        latest::CASES,
         values::CASES,
         streams::CASES,
         concurrent_reads::CASES,

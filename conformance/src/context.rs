@@ -206,6 +206,11 @@ impl CaseContext {
         Ok(opened.iter().cycle().take(clients).map(record).collect())
     }
 
+    /// Returns the number of writes through lossy handles.
+    pub(crate) fn lossy_rounds(&self) -> usize {
+        self.rounds(24).max(self.0.fixture.min_lossy_rounds)
+    }
+
     /// Opens a handle that loses some responses to writes.
     pub(crate) async fn open_lossy(&self) -> CaseResult<Store> {
         self.optional_handle(self.0.fixture.open_lossy().await, "responses of this store cannot be dropped")

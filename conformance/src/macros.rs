@@ -69,6 +69,8 @@ macro_rules! for_each_case {
             list_through_another_handle_includes_the_last_put
             first_puts_of_concurrent_handles_succeed
             put_is_kept_after_its_handle_is_dropped
+            latest_read_returns_the_latest_write_of_any_handle
+            list_of_a_latest_handle_includes_all_writes
             put_empty_value_creates_the_key
             put_arbitrary_bytes_are_read_back_unchanged
             put_large_value_is_read_back_unchanged

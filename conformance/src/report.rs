@@ -77,6 +77,8 @@ pub struct CaseReport {
     pub cleanup_error: Option<String>,
     /// `true` if the case was skipped although it applies to the store.
     pub(crate) is_left_out: bool,
+    /// `true` if the case needs lost responses, and the fixture cannot lose any despite a network.
+    pub(crate) lacks_lost_responses: bool,
     /// `true` if a list was wrong, with or without another failure.
     pub(crate) has_wrong_list: bool,
     /// The checked calls of all runs.
@@ -100,6 +102,7 @@ impl CaseReport {
             refused_keys: Vec::new(),
             cleanup_error: None,
             is_left_out: false,
+            lacks_lost_responses: false,
             has_wrong_list: false,
             tally: Tally::default(),
             unsettled_writes: 0,

@@ -79,6 +79,8 @@ pub(crate) async fn run_and_clean_up(
         let fixture = subject.prepare().await.map_err(noted)?;
         cleanup = fixture.cleanup().map(|method| Cleanup::new(method, journal.clone()));
         journal.locate(cleanup.as_ref().and_then(Cleanup::namespace), options.request_ids);
+        report.lacks_lost_responses =
+            case.name == cases::lost_responses::CASE.name && fixture.lacks_lossy_handles();
         let context = CaseContext::new(fixture, options, journal.clone()).await?;
         let max_key_bytes = context.max_key_bytes();
         if max_key_bytes < MIN_KEY_BYTES {

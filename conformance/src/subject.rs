@@ -1,12 +1,14 @@
 //! The adapter under test: how the suite creates stores and opens handles on them.
 
-use std::{any::Any, fmt, future::Future, sync::Arc};
+use std::{any::Any, fmt, future::Future, net::SocketAddr, sync::Arc, time::Duration};
 
-use leasehold_core::{BoxFuture, Environment, ErrorKind, IntoKey, Limits, Result, Store};
+use leasehold_core::{BoxFuture, Environment, Error, ErrorKind, IntoKey, Limits, Result, Store};
+use leasehold_fault_proxy::{Cut, TcpRelay, Until};
 use leasehold_memory::Memory;
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
-use crate::cleanup::CleanupMethod;
+use crate::{cases::lost_responses::KINDS, cleanup::CleanupMethod};
 
 type OpenFn = Arc<dyn Fn() -> BoxFuture<'static, Result<Store>> + Send + Sync>;
 type OpenLimitedFn = Arc<dyn Fn(u64) -> BoxFuture<'static, Result<Store>> + Send + Sync>;
@@ -17,6 +19,10 @@ type WrapFn = Arc<dyn Fn(Store) -> Result<Store> + Send + Sync>;
 const SHARED_PREFIX: &str = "_conformance";
 /// The most bytes that a server adds to each key: the longest name of a bucket, and a slash.
 const MAX_BUCKET_PREFIX_BYTES: usize = 64;
+/// The most messages of a new handle up to its first write, including those of a handshake.
+const MAX_MESSAGES: usize = 16;
+/// The time for which the server can apply a write before its client loses the connection.
+const APPLY_TIME: Duration = Duration::from_millis(20);
 
 /// An adapter, or an adapter with layers, that the suite runs against.
 ///
@@ -48,6 +54,9 @@ pub struct Fixture {
     open: OpenFn,
     open_limited: Option<OpenLimitedFn>,
     open_lossy: Option<OpenFn>,
+    pub(crate) min_lossy_rounds: usize,
+    /// `true` if a verdict needs no test with lost responses.
+    trusts_outcomes: bool,
     reserved_key_bytes: usize,
     moves_values: bool,
     cleanup: Option<CleanupMethod>,
@@ -76,6 +85,7 @@ impl Subject {
                 std::future::ready(Ok(Store::new(limited.clone().limits(limits))))
             }))
         })
+        .trusting_outcomes()
     }
 
     /// Creates a subject for an existing store, which may have other values.
@@ -116,8 +126,8 @@ impl Subject {
     /// Sets the function that opens a handle on a [shared](Self::shared) store, whose connection
     /// loses some responses to writes.
     ///
-    /// The case of [`C5`](crate::Promise::C5) is skipped without it. Call this before
-    /// [`layered`](Self::layered). Other subjects use [`Fixture::lossy`].
+    /// Call this before [`layered`](Self::layered). Other subjects use [`Fixture::lossy`], which
+    /// explains the purpose.
     #[must_use]
     pub fn lossy<F>(self, open: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
@@ -134,6 +144,19 @@ impl Subject {
                 let wrap: WrapFn = Arc::new(move |store| store.namespace(name.as_str()));
                 Ok(Fixture { open_lossy: Some(wrap_open(open, wrap)), ..fixture })
             }
+        })
+    }
+
+    /// Allows a safe verdict without a test with lost responses.
+    ///
+    /// Use it if the store [has no network](Fixture::without_network), or for an adapter of
+    /// Leasehold, whose own tests lose responses.
+    #[must_use]
+    pub fn trusting_outcomes(self) -> Self {
+        let prepare = self.prepare;
+        Self::new(self.name, move || {
+            let prepared = prepare();
+            async move { Ok(Fixture { trusts_outcomes: true, ..prepared.await? }) }
         })
     }
 
@@ -232,11 +255,47 @@ impl Fixture {
             open: Arc::new(move || Box::pin(open())),
             open_limited: None,
             open_lossy: None,
+            min_lossy_rounds: 3 * KINDS,
+            trusts_outcomes: false,
             reserved_key_bytes: 0,
             moves_values: false,
             cleanup: None,
             guard: None,
         }
+    }
+
+    /// Creates a fixture for an adapter that reaches `server` over TCP, and tests lost responses.
+    ///
+    /// `open` must connect to the address that it receives. For the case of
+    /// [`C5`](crate::Promise::C5), that is a relay on the loopback interface. It loses the response
+    /// to the first message of one handle, to the second message of the next one, and so on.
+    pub fn over_tcp<F>(server: SocketAddr, open: impl Fn(SocketAddr) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<Store>> + Send + 'static,
+    {
+        let (open, relays) = (Arc::new(open), Arc::new(Mutex::new(Vec::<TcpRelay>::new())));
+        let open_direct = open.clone();
+        let fixture = Self::new(move || open_direct(server)).lossy(move || {
+            let (relay, relays) = (TcpRelay::start(server), relays.clone());
+            let opened = open(relay.address());
+            async move {
+                let (store, mut relays) = (opened.await?, relays.lock());
+                if relays.first().is_some_and(|first| first.cuts() == 0) {
+                    let advice = "connect to the address that `over_tcp` passes";
+                    return Err(Error::invalid_input(format!("a write has bypassed the relay; {advice}")));
+                }
+                relay.cut_after(relays.len() / KINDS, Cut::LoseResponse(Until::After(APPLY_TIME)));
+                relays.push(relay);
+                Ok(store)
+            }
+        });
+        Self { min_lossy_rounds: MAX_MESSAGES * KINDS, ..fixture }
+    }
+
+    /// Declares that the store is in this process or on its disk, so that no response can be lost.
+    #[must_use]
+    pub fn without_network(self) -> Self {
+        Self { trusts_outcomes: true, ..self }
     }
 
     /// Sets the function that opens a handle with a size limit for values.
@@ -253,7 +312,9 @@ impl Fixture {
 
     /// Sets the function that opens a handle whose connection loses some responses to writes.
     ///
-    /// The case of [`C5`](crate::Promise::C5) is skipped without it.
+    /// Without it, the case of [`C5`](crate::Promise::C5) is skipped, and the store is not called
+    /// safe for locks or counters unless it [has no network](Self::without_network).
+    /// [`over_tcp`](Self::over_tcp) provides such handles.
     #[must_use]
     pub fn lossy<F>(mut self, open: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
@@ -330,6 +391,11 @@ impl Fixture {
             Some(open) => open().await.map(Some),
             None => Ok(None),
         }
+    }
+
+    /// Returns `true` if responses can be lost in production, but not in this test.
+    pub(crate) fn lacks_lossy_handles(&self) -> bool {
+        self.open_lossy.is_none() && !self.trusts_outcomes
     }
 
     pub(crate) fn key_overhead(&self) -> usize {

@@ -184,6 +184,11 @@ pub enum Verdict<'a> {
     Undecided(&'a CaseReport),
     /// No promise is broken, but the case with this name was left out.
     Incomplete(&'static str),
+    /// No promise is broken, but no response was lost. So an adapter that retries blindly passes.
+    ///
+    /// Use [`Fixture::over_tcp`](crate::Fixture::over_tcp), or declare that the store
+    /// [has no network](crate::Fixture::without_network).
+    NoLostResponses,
     /// No promise is broken, but this amount is below its [minimum](Measure::minimum).
     TooLittle(Amount),
 }
@@ -195,7 +200,9 @@ impl<'a> Verdict<'a> {
             Self::Safe => "safe",
             Self::Unsafe(_) => "unsafe",
             Self::Unsupported(_) => "unsupported",
-            Self::Undecided(_) | Self::Incomplete(_) | Self::TooLittle(_) => "undecided",
+            Self::Undecided(_) | Self::Incomplete(_) | Self::NoLostResponses | Self::TooLittle(_) => {
+                "undecided"
+            }
         }
     }
 
@@ -205,7 +212,7 @@ impl<'a> Verdict<'a> {
         match self {
             Self::Safe => Some(true),
             Self::Unsafe(_) | Self::Unsupported(_) => Some(false),
-            Self::Undecided(_) | Self::Incomplete(_) | Self::TooLittle(_) => None,
+            Self::Undecided(_) | Self::Incomplete(_) | Self::NoLostResponses | Self::TooLittle(_) => None,
         }
     }
 
@@ -213,7 +220,7 @@ impl<'a> Verdict<'a> {
     pub const fn case(self) -> Option<&'a CaseReport> {
         match self {
             Self::Unsafe(case) | Self::Undecided(case) => Some(case),
-            Self::Safe | Self::Unsupported(_) | Self::Incomplete(_) | Self::TooLittle(_) => None,
+            _ => None,
         }
     }
 
@@ -224,6 +231,11 @@ impl<'a> Verdict<'a> {
             Self::Unsafe(case) | Self::Undecided(case) => case.outcome.why().map(str::to_owned),
             Self::Unsupported(capability) => Some(format!("the store does not claim {capability}")),
             Self::Incomplete(name) => Some(format!("the case {name} did not run")),
+            Self::NoLostResponses => Some(
+                "lost responses were not tested; use Fixture::over_tcp or Fixture::lossy, or declare \
+                 Fixture::without_network"
+                    .to_owned(),
+            ),
             Self::TooLittle(amount) => {
                 let needed = Amount { count: amount.measure.minimum(), ..amount };
                 Some(format!("only {amount} were tested, and a yes needs {needed}; let the run last longer"))
@@ -257,6 +269,9 @@ impl Report {
                 _ if undecided.is_some() || !purpose.depends_on(&case) => {}
                 Some((report, Outcome::Undecided(_))) => undecided = Some(Verdict::Undecided(report)),
                 None => undecided = Some(Verdict::Incomplete(case.name)),
+                Some((report, _)) if report.lacks_lost_responses && !purpose.named_cases().is_empty() => {
+                    undecided = Some(Verdict::NoLostResponses);
+                }
                 Some(_) => {}
             }
         }

@@ -71,6 +71,8 @@ struct RelayState {
 struct CutPlan {
     /// Cuts that were not applied yet, with the text that the message must contain.
     scripts: Vec<(Vec<u8>, Cut)>,
+    /// A cut, and the number of messages that pass before it.
+    counted: Option<(usize, Cut)>,
     random: Option<(Rng, f64)>,
     applied: usize,
 }
@@ -109,6 +111,11 @@ impl TcpRelay {
         self.state.plan.lock().scripts.extend(cuts);
     }
 
+    /// Lets `messages` messages pass, on any connections, and applies `cut` to the next one.
+    pub fn cut_after(&self, messages: usize, cut: Cut) {
+        self.state.plan.lock().counted = Some((messages, cut));
+    }
+
     /// Cuts the connection at each message with the probability `rate`.
     ///
     /// Each kind of [`Cut`] is equally likely, with delays of up to 20 ms. The rate 0 ends this.
@@ -142,7 +149,10 @@ impl CutPlan {
     fn next(&mut self, message: &[u8]) -> Option<Cut> {
         let contains = |text: &[u8]| text.is_empty() || message.windows(text.len()).any(|part| part == text);
         let scripted = self.scripts.iter().position(|(text, _)| contains(text));
+        let counted =
+            self.counted.take_if(|(left, _)| left.checked_sub(1).map(|next| *left = next).is_none());
         let cut = match scripted {
+            _ if counted.is_some() => counted.map(|(_, cut)| cut),
             Some(index) => Some(self.scripts.remove(index).1),
             None => self.random.as_mut().and_then(|(rng, rate)| (rng.f64() < *rate).then(|| random_cut(rng))),
         };

@@ -7,6 +7,7 @@ mod defects;
 mod disk_cache;
 mod faults;
 mod idle_keys;
+mod lost_responses;
 mod memory;
 mod options;
 mod outcomes;

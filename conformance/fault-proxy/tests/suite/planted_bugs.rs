@@ -32,7 +32,7 @@ async fn report(bug: Bug, one_in: u64, options: Options) -> Report {
     let proxy = FaultProxy::start(server.address());
     proxy.plant(bug, one_in);
     let bucket = S3::bucket("bucket").region("us-east-1").endpoint(proxy.url()).anonymous();
-    run(&Subject::shared(Store::new(bucket.await.unwrap())), &options).await
+    run(&Subject::shared(Store::new(bucket.await.unwrap())).trusting_outcomes(), &options).await
 }
 
 /// Checks that the least test which can find a store safe for locks finds `bug`.
