@@ -50,6 +50,7 @@
 //! | handle an error | [`ErrorKind`], [`Error::is_indeterminate`] |
 //! | know what a store guarantees | [`Capability`], [`StorageAdapter`] |
 //! | write an adapter or a layer | [`StorageAdapter`], [`Layer`], [`Middleware`], the module [`adapter`] |
+//! | name your adapter in URLs and stack files | [`Registry`] |
 //!
 //! # Cargo features
 //!
@@ -123,7 +124,7 @@ pub use leasehold_core::{
 pub use leasehold_stack::{
     CopiedStores, OldKeyUse, OpenStack, RekeyReport, Stack, Upgrade, UpgradeEvent, UpgradeReport, upgrade,
 };
-pub use leasehold_stack::{create, open, open_existing};
+pub use leasehold_stack::{OpenRequest, Registry, Scheme, create, open, open_existing};
 
 // The crates of Leasehold share these.
 #[doc(hidden)]
@@ -183,6 +184,7 @@ mod documents {
     #[doc = include_str!("../docs/getting-started.md")]
     struct GettingStarted;
 
+    #[cfg(feature = "stack")]
     #[doc = include_str!("../docs/adapter-guide.md")]
     struct AdapterGuide;
 

@@ -6,6 +6,7 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod guard;
+mod registry;
 #[cfg(feature = "stack")]
 mod stack;
 #[cfg(feature = "stack")]
@@ -13,8 +14,12 @@ mod upgrade;
 mod url;
 
 pub use guard::Frames;
+pub use registry::Registry;
 #[cfg(feature = "stack")]
 pub use stack::*;
 #[cfg(feature = "stack")]
 pub use upgrade::{Upgrade, UpgradeEvent, UpgradeReport, upgrade};
-pub use url::{create, open, open_existing};
+pub use url::{
+    create, open, open_existing,
+    scheme::{OpenRequest, Scheme},
+};

@@ -14,6 +14,7 @@ mod mirror;
 mod open;
 mod order;
 mod plain_text;
+mod registered;
 mod rekey;
 mod route_change;
 mod settings;
@@ -33,17 +34,20 @@ use toml::Spanned;
 
 use self::{
     direct::NoWrites,
-    error::{at_line, in_file, line_number, redact_keys, with_hint},
+    error::{at_line, in_file, line_number, parser_message, with_hint},
+    registered::LayerEntry,
     settings::LayerSettings,
     source::{Source, SourceSettings},
 };
 use crate::{
+    Registry,
     guard::{Frames, Guard},
     url::{IfMissing, Variables, advise_creation},
 };
 
 pub use leasehold_core::Level;
 
+pub(crate) use self::registered::LayerKind;
 pub use self::{
     direct::{checking_frames, for_observers, limits_calls},
     dry_run::dry_run,
@@ -163,7 +167,8 @@ const MAX_FILE_BYTES: u64 = 1 << 20;
 /// - `trace`: `keys = false` omits the keys from the spans.
 ///
 /// The file is rejected if it contains an unknown setting, or layers in an order that makes no
-/// sense. The error names the line and the reason. Encryption keys are never part of the file.
+/// sense. The error names the line and the reason. Encryption keys are never part of the file. A
+/// [`Registry`] reads files that name the stores and layers of a program.
 #[derive(Clone, Debug)]
 pub struct Stack {
     /// The path of the file. Errors start with it.
@@ -175,7 +180,19 @@ pub struct Stack {
     no_writes: Option<NoWrites>,
     /// What a program that opens the stack is refused.
     frames: Frames,
-    pub(crate) variables: Variables,
+    variables: Variables,
+    registry: Registry,
+    /// The whole URL of a single store. `source` has it as messages may [show](Registry::shown) it.
+    url: SecretUrl,
+}
+
+#[derive(Clone, Default)]
+struct SecretUrl(String);
+
+impl std::fmt::Debug for SecretUrl {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("…")
+    }
 }
 
 /// An opened [`Stack`].
@@ -206,15 +223,20 @@ pub struct OpenStack {
 }
 
 /// Where a stack is described.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 struct Place<'a> {
     /// The number of stack files that contain it, one inside of the other.
     depth: usize,
     /// The directory at which relative paths start. Empty for the working directory.
     directory: &'a str,
+    registry: &'a Registry,
 }
 
-impl Place<'_> {
+impl<'a> Place<'a> {
+    fn new(registry: &'a Registry) -> Self {
+        Self { depth: 0, directory: "", registry }
+    }
+
     /// Returns the URL or the path of a store as it is from the working directory.
     fn resolve(self, url: &str) -> String {
         let (scheme, path) = match StoreUrl(url).scheme() {
@@ -242,7 +264,7 @@ struct StackFile {
     store: Spanned<SourceSettings>,
     /// The layers, starting with the one next to the store.
     #[serde(default)]
-    layer: Vec<Spanned<LayerSettings>>,
+    layer: Vec<Spanned<LayerEntry>>,
 }
 
 impl Stack {
@@ -254,7 +276,7 @@ impl Stack {
     /// # Errors
     /// The errors of [`load`](Stack::load).
     pub fn from_url(url: &str) -> Result<Self> {
-        Self::from_url_at(url, Place::default())
+        Registry::new().stack(url)
     }
 
     /// Works like [`from_url`](Stack::from_url) for a URL that is in `place`.
@@ -262,9 +284,9 @@ impl Stack {
         crate::url::mistaken_path::check_path(url, place.directory)?;
         let url = place.resolve(url);
         if Self::is_stack_file(&url) {
-            Self::load_at(url.as_ref(), place.depth)
+            Self::load_at(url.as_ref(), place)
         } else {
-            Ok(Self::new(Source::Url(url), Vec::new()))
+            Ok(Self::new(Source::Url(url), Vec::new(), place.registry))
         }
     }
 
@@ -274,6 +296,8 @@ impl Stack {
     }
 
     /// Returns the URLs of all stores, without their layers.
+    ///
+    /// The URL of a [registered](Registry) scheme lacks its credentials and its parameters.
     pub fn stores(&self) -> Vec<&str> {
         match &self.source {
             Source::Url(url) => vec![url],
@@ -323,10 +347,10 @@ impl Stack {
     /// Returns [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the file cannot be read
     /// or is larger than 1 MiB, and for the reasons of [`parse`](Stack::parse).
     pub fn load(path: impl AsRef<Path>) -> Result<Self> {
-        Self::load_at(path.as_ref(), 0)
+        Self::load_at(path.as_ref(), Place::new(&Registry::new()))
     }
 
-    fn load_at(path: &Path, depth: usize) -> Result<Self> {
+    fn load_at(path: &Path, place: Place<'_>) -> Result<Self> {
         let text = read_file(path).map_err(|source| {
             let is_text = source.kind() != std::io::ErrorKind::InvalidData;
             let advice = if is_text { "check the path" } else { "save it as UTF-8" };
@@ -340,7 +364,7 @@ impl Stack {
                 "the directory of the stack file has a name that URLs cannot contain; move the file";
             Error::invalid_input(message)
         })?;
-        Self::parse_at(&text, Place { depth, directory })
+        Self::parse_at(&text, Place { directory, ..place })
             .map(|stack| Self { file: file.clone(), ..stack })
             .map_err(|error| in_file(&file, error))
     }
@@ -355,12 +379,12 @@ impl Stack {
     /// - if it contains an unknown setting,
     /// - if the order of the layers makes no sense.
     pub fn parse(text: &str) -> Result<Self> {
-        Self::parse_at(text, Place::default())
+        Registry::new().parse(text)
     }
 
     fn parse_at(text: &str, place: Place<'_>) -> Result<Self> {
         let file: StackFile = toml::from_str(text).map_err(|error| {
-            let message = redact_keys(&error.message().lines().collect::<Vec<_>>().join(", "));
+            let message = parser_message(&error);
             match error.span() {
                 Some(span) => {
                     let line = line_number(text, span.start);
@@ -371,17 +395,22 @@ impl Stack {
         })?;
         let store_line = line_number(text, file.store.span().start);
         let source = file.store.into_inner().check(text, store_line, place)?;
-        let with_line =
-            |layer: Spanned<LayerSettings>| (line_number(text, layer.span().start), layer.into_inner());
-        let mut layers: Vec<_> = file.layer.into_iter().map(with_line).collect();
-        for (_, layer) in &mut layers {
+        let mut layers = Vec::new();
+        for entry in file.layer {
+            let line = line_number(text, entry.span().start);
+            let mut layer = entry.into_inner().check(text, place.registry)?;
             layer.resolve_paths(place);
+            layers.push((line, layer));
         }
         order::check_order(&layers, &source.members())?;
-        Ok(Self::new(source, layers))
+        Ok(Self::new(source, layers, place.registry))
     }
 
-    fn new(source: Source, layers: Vec<(usize, LayerSettings)>) -> Self {
+    fn new(source: Source, layers: Vec<(usize, LayerSettings)>, registry: &Registry) -> Self {
+        let (source, url) = match source {
+            Source::Url(url) => (Source::Url(Registry::shown(&url)), SecretUrl(url)),
+            combined => (combined, SecretUrl::default()),
+        };
         Self {
             file: None,
             source,
@@ -389,6 +418,26 @@ impl Stack {
             no_writes: None,
             frames: Frames::Required,
             variables: Variables::default(),
+            registry: registry.clone(),
+            url,
+        }
+    }
+
+    /// Returns the registry with which the stack was read.
+    pub fn registry(&self) -> &Registry {
+        &self.registry
+    }
+
+    /// Opens the single store of this stack, without layers.
+    pub(crate) async fn open_url(&self, if_missing: IfMissing) -> Result<Store> {
+        self.registry.open_url(&self.url.0, if_missing, &self.variables).await
+    }
+
+    /// Returns the whole URLs of all stores.
+    fn secret_urls(&self) -> Vec<&str> {
+        match &self.source {
+            Source::Url(_) => vec![&self.url.0],
+            source => source.members().into_iter().flat_map(Self::secret_urls).collect(),
         }
     }
 

@@ -155,7 +155,7 @@ impl Upgrade {
         let encrypt = if encrypt.is_some() { encrypt } else { stack.encrypt_layer()? };
         #[cfg(unix)]
         if crate::url::directory(url).is_some() {
-            let builder = crate::url::directory_builder(leasehold_core::store_url::StoreUrl(url))?;
+            let builder = crate::url::schemes::directory_builder(leasehold_core::store_url::StoreUrl(url))?;
             let directory = builder.for_upgrade().await?;
             let old_directory = directory.needs_upgrade();
             if !dry_run {
@@ -168,7 +168,7 @@ impl Upgrade {
             }
             return Ok(UpgradeReport { old_directory, ..report });
         }
-        let store = crate::url::open_url(url, IfMissing::Fail, &stack.variables).await?;
+        let store = stack.open_url(IfMissing::Fail).await?;
         conversion(store, encrypt).run(&stack.key_prefix(), holders).await
     }
 }

@@ -19,13 +19,16 @@ pub(crate) mod mistaken_path;
 mod parameters;
 #[cfg(feature = "remote")]
 mod remote;
+pub(crate) mod scheme;
+pub(crate) mod schemes;
 #[cfg(any(feature = "etcd", feature = "remote"))]
 mod servers;
 
 use std::{collections::BTreeMap, fmt};
 
-use leasehold_core::{BoxFuture, Error, ErrorKind, Result, Store, safety::Refusal, store_url::StoreUrl};
-use leasehold_memory::Memory;
+use leasehold_core::{Error, ErrorKind, Result, Store, safety::Refusal};
+
+use crate::Registry;
 
 /// Opens the store at a URL or a path.
 ///
@@ -44,7 +47,7 @@ use leasehold_memory::Memory;
 /// | a path that ends in `.toml` | the store and the layers in this stack file (feature `stack`) |
 ///
 /// A prefix can follow the name of a bucket or container, as in `s3://photos/2026`. The store then
-/// consists of the keys under this prefix.
+/// consists of the keys under this prefix. A [`Registry`] adds the schemes of a program.
 ///
 /// `open` never creates a store; [`create`] does. If a disk is not mounted or a path is mistyped, a
 /// new store would have locks and counters of its own. `mem:` and a prefix of a bucket need no
@@ -159,7 +162,7 @@ use leasehold_memory::Memory;
 /// - [`StoreNotFound`](leasehold_core::ErrorKind::StoreNotFound) if the store does not exist.
 /// - The error of the adapter if the store cannot be opened.
 pub async fn open(url: &str) -> Result<Store> {
-    open_with(url, IfMissing::Fail).await
+    Registry::new().open(url).await
 }
 
 /// Does the same as [`open`].
@@ -178,7 +181,7 @@ pub async fn open_existing(url: &str) -> Result<Store> {
 /// # Errors
 /// The errors of [`open`], and those of the request that creates the bucket.
 pub async fn create(url: &str) -> Result<Store> {
-    open_with(url, IfMissing::Create).await
+    Registry::new().create(url).await
 }
 
 /// The reaction to a store that does not exist.
@@ -196,10 +199,14 @@ pub(crate) fn advise_creation(error: Error, name: &str) -> Error {
         return error;
     }
     let place = if name.contains("://") { "the URL" } else { "the path and the mount" };
-    let step = format!(
-        "check {place}; only if the store is new, create it with: leasehold init {name:?} (in Rust, \
-         call create; in Python, pass create=True)"
-    );
+    let step = match Registry::new().scheme_of(name) {
+        Ok(_) => format!(
+            "check {place}; only if the store is new, create it with: leasehold init {name:?} (in Rust, \
+             call create; in Python, pass create=True)"
+        ),
+        // The command does not know a registered scheme.
+        Err(_) => format!("check {place}; only if the store is new, call create"),
+    };
     error.with_next_step(&step).with_refusal(Refusal::NotCreated)
 }
 
@@ -214,173 +221,21 @@ impl fmt::Debug for Variables {
     }
 }
 
-#[cfg(feature = "stack")]
-fn open_with(url: &str, if_missing: IfMissing) -> BoxFuture<'_, Result<Store>> {
-    Box::pin(async move { Ok(crate::Stack::from_url(url)?.open_with(if_missing).await?.store) })
-}
-
-#[cfg(not(feature = "stack"))]
-fn open_with(url: &str, if_missing: IfMissing) -> BoxFuture<'_, Result<Store>> {
-    use crate::guard::{Frames, Guard, Handle, Roles};
-    Box::pin(async move {
-        mistaken_path::check_path(url, "")?;
-        if StoreUrl(url).scheme().is_none() && url.ends_with(".toml") {
-            return Err(Error::invalid_input(
-                "this build cannot read stack files; build leasehold with the feature \"stack\"",
-            ));
-        }
-        let store = open_url(url, if_missing, &Variables::default()).await;
-        let store = store.map_err(|error| advise_creation(error, url))?;
-        let handle = Handle { roles: Roles::All, frames: Frames::Required, ..Handle::default() };
-        Ok(Guard::new(&store, None, handle).add_to(store))
-    })
-}
-
-/// Opens a store without layers.
-#[cfg_attr(
-    not(any(feature = "s3-base", feature = "r2-base", feature = "postgres")),
-    expect(unused_variables, reason = "only these adapters accept variables")
-)]
-pub(crate) async fn open_url(url: &str, if_missing: IfMissing, variables: &Variables) -> Result<Store> {
-    let url = StoreUrl(url);
-    let scheme = url.scheme().unwrap_or("fs");
-    match scheme {
-        "mem" if url.0 == "mem:" => Ok(Store::new(Memory::new())),
-        "mem" => Err(Error::invalid_input("a store in memory has no name; use \"mem:\"")),
-        "fs" => open_directory(url, if_missing).await,
-        #[cfg(all(unix, feature = "sqlite"))]
-        "sqlite" => open_database(url, if_missing).await,
-        #[cfg(feature = "etcd")]
-        "etcd" => etcd::open(url, if_missing).await,
-        #[cfg(feature = "postgres")]
-        "postgres" | "postgresql" => open_table(url, if_missing, variables).await,
-        #[cfg(feature = "s3-base")]
-        "s3" => bucket::s3(url, if_missing, variables).await,
-        #[cfg(feature = "r2-base")]
-        "r2" => bucket::r2(url, variables).await,
-        #[cfg(feature = "gcs-base")]
-        "gs" => bucket::gs(url).await,
-        #[cfg(feature = "azure-base")]
-        "az" => bucket::az(url).await,
-        #[cfg(all(not(unix), feature = "sqlite"))]
-        "sqlite" => Err(Error::invalid_input("an SQLite store needs Linux or macOS")),
-        #[cfg(not(feature = "sqlite"))]
-        "sqlite" => Err(missing_feature(scheme, "sqlite")),
-        #[cfg(feature = "remote")]
-        "leasehold" => remote::open(url).await,
-        #[cfg(not(feature = "remote"))]
-        "leasehold" => Err(missing_feature(scheme, "remote")),
-        #[cfg(not(feature = "etcd"))]
-        "etcd" => Err(missing_feature(scheme, "etcd")),
-        #[cfg(not(feature = "postgres"))]
-        "postgres" | "postgresql" => Err(missing_feature(scheme, "postgres")),
-        #[cfg(not(feature = "s3-base"))]
-        "s3" => Err(missing_feature(scheme, "s3")),
-        #[cfg(not(feature = "r2-base"))]
-        "r2" => Err(missing_feature(scheme, "r2")),
-        #[cfg(not(feature = "gcs-base"))]
-        "gs" => Err(missing_feature(scheme, "gcs")),
-        #[cfg(not(feature = "azure-base"))]
-        "az" => Err(missing_feature(scheme, "azure")),
-        "http" | "https" => Err(Error::invalid_input(
-            "the URL of a server is a parameter of a bucket: \"s3://BUCKET?endpoint=http://127.0.0.1:9000\"",
-        )),
-        other => Err(Error::invalid_input(format!(
-            "\"{other}:\" is not a known kind of store; use \"fs:PATH\", a path, \"sqlite:PATH\", \"postgres://HOST/DATABASE\", \"etcd://HOST\", \"leasehold://HOST\", \"s3://BUCKET\", \"r2://ACCOUNT/BUCKET\", \
-             \"gs://BUCKET\", \"az://CONTAINER\" or \"mem:\" (a path with a colon needs \"fs:\" in front)"
-        ))),
-    }
-}
-
-#[cfg(not(all(
-    feature = "sqlite",
-    feature = "etcd",
-    feature = "remote",
-    feature = "postgres",
-    feature = "s3-base",
-    feature = "r2-base",
-    feature = "gcs-base",
-    feature = "azure-base"
-)))]
-fn missing_feature(scheme: &str, feature: &str) -> Error {
-    Error::invalid_input(format!(
-        "this build has no \"{scheme}:\"; build leasehold with the feature \"{feature}\""
-    ))
+/// Returns a URL without its credentials and its parameters, also if they are not escaped.
+pub(crate) fn without_secrets(url: &str) -> String {
+    let start = url
+        .find(':')
+        .map_or(0, |colon| colon + 1 + url[colon + 1..].bytes().take_while(|it| *it == b'/').count());
+    let host = url.rfind('@').map_or(start, |at| start.max(at + 1));
+    let end = url[start..].find(['?', ';', '#']).map_or(url.len(), |end| start + end);
+    // The range is reversed if a password has one of these characters, or a parameter has an `@`.
+    format!("{}{}", &url[..start], url.get(host..end).unwrap_or("…"))
 }
 
 /// Returns the directory of a store, or `None` if `url` is not the URL of one.
 #[cfg(all(unix, feature = "stack"))]
 pub(crate) fn directory(url: &str) -> Option<&std::path::Path> {
-    let url = StoreUrl(url);
+    let url = leasehold_core::store_url::StoreUrl(url);
     let is_directory = matches!(url.scheme(), None | Some("fs")) && !url.file_path().is_empty();
     is_directory.then(|| std::path::Path::new(url.file_path()))
-}
-
-#[cfg(not(unix))]
-async fn open_directory(_url: StoreUrl<'_>, _if_missing: IfMissing) -> Result<Store> {
-    Err(Error::invalid_input(
-        "a store in a directory needs Linux or macOS; use \"mem:\" or a bucket such as \"s3://BUCKET\"",
-    ))
-}
-
-#[cfg(unix)]
-async fn open_directory(url: StoreUrl<'_>, if_missing: IfMissing) -> Result<Store> {
-    Ok(Store::new(directory_builder(url)?.create(if_missing != IfMissing::Fail).await?))
-}
-
-/// Returns the options of a directory.
-#[cfg(unix)]
-pub(crate) fn directory_builder(url: StoreUrl<'_>) -> Result<leasehold_fs::FsBuilder> {
-    let path = file_path(url, "directory", "fs:/var/lib/app")?;
-    let mut parameters = parameters::Parameters::parse("a directory", &FILE_PARAMETERS, url)?;
-    Ok(leasehold_fs::Fs::open(path)
-        .durable(parameters.flag("durable")?.unwrap_or(true))
-        .single_host(parameters.flag("single_host")?.unwrap_or(false)))
-}
-
-#[cfg(all(unix, feature = "sqlite"))]
-async fn open_database(url: StoreUrl<'_>, if_missing: IfMissing) -> Result<Store> {
-    let path = file_path(url, "file", "sqlite:/var/lib/app.db")?;
-    let mut parameters = parameters::Parameters::parse("an SQLite database", &FILE_PARAMETERS, url)?;
-    let builder = leasehold_sqlite::Sqlite::open(path)
-        .create(if_missing != IfMissing::Fail)
-        .durable(parameters.flag("durable")?.unwrap_or(true))
-        .single_host(parameters.flag("single_host")?.unwrap_or(false));
-    Ok(builder.await?.into_store())
-}
-
-#[cfg(feature = "postgres")]
-async fn open_table(url: StoreUrl<'_>, if_missing: IfMissing, variables: &Variables) -> Result<Store> {
-    let has_password = url.credentials().is_some_and(|credentials| credentials.contains(':'));
-    if has_password || ["?password=", "&password="].iter().any(|name| url.0.contains(name)) {
-        // The message does not repeat the URL, because it contains a secret.
-        return Err(Error::invalid_input(
-            "a URL must not contain credentials; put the password into PGPASSWORD or ~/.pgpass",
-        ));
-    }
-    let mut builder = leasehold_postgres::Postgres::open(url.0).create(if_missing != IfMissing::Fail);
-    for (name, value) in &variables.0 {
-        builder = builder.variable(name, value.clone());
-    }
-    Ok(builder.await?.into_store())
-}
-
-/// The parameters of stores in files.
-#[cfg(unix)]
-const FILE_PARAMETERS: [&str; 2] = ["durable", "single_host"];
-
-/// Returns the path in the URL of a file or a directory. `kind` and `example` are for the error.
-#[cfg(unix)]
-fn file_path<'a>(url: StoreUrl<'a>, kind: &str, example: &str) -> Result<&'a str> {
-    match url.file_path() {
-        "" => Err(Error::invalid_input(format!("the URL needs the path of a {kind}: {example:?}"))),
-        // Other programs take this for a relative path, or for a host.
-        path if url.scheme().is_some() && path.strip_prefix("//") == Some(url.address()) => {
-            let (scheme, path) = (url.scheme().unwrap_or_default(), url.address());
-            Err(Error::invalid_input(format!(
-                "the path after \"//\" can be relative or absolute; use \"{scheme}:{path}\" or \"{scheme}:/{path}\""
-            )))
-        }
-        path => Ok(path),
-    }
 }

@@ -155,7 +155,11 @@ fn parse_invalid_file_fails_with_line_and_reason() {
         ("store = { home = \"mem:\", copies = [\"mem:\"], copy = 1 }", 1, "unknown field `copy`"),
         ("store = { region = \"a\", regions = [{ name = \"a\", url = \"mem:\" }] }", 1, "at least two"),
         ("store = \"mem:\"\nlayers = 1", 2, "unknown field `layers`"),
-        ("store = \"mem:\"\n\n[[layer]]\nretri = {}", 4, "unknown variant `retri`"),
+        (
+            "store = \"mem:\"\n\n[[layer]]\nretri = {}",
+            4,
+            "\"retri\" is not a known layer; use one of: atomic,",
+        ),
         ("store = \"mem:\"\n[[layer]]\nretry = { attempts = 3 }", 3, "unknown field `attempts`"),
         ("store = \"mem:\"\n[[layer]]\ntimeout = { after = \"5\" }", 3, "is not a duration"),
         ("store = \"mem:\"\n[[layer]]\ntimeout = {}", 3, "missing field `after`"),

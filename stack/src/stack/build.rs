@@ -61,6 +61,7 @@ impl LayerSettings {
                 add(if settings.keys == Some(false) { trace.without_keys() } else { trace })
             }
             Self::Verify(settings) => add(settings.build()),
+            Self::Registered(layer) => layer.build()?,
         })
     }
 }

@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use leasehold_core::{Error, ErrorKind};
 
+use crate::Registry;
+
 /// Text with at least this many hexadecimal digits in a row could be an encryption key.
 const MIN_KEY_DIGITS: usize = 32;
 
@@ -14,7 +16,7 @@ pub(super) fn line_number(text: &str, offset: usize) -> usize {
 
 /// Creates an error about a line of the file.
 pub(super) fn at_line(line: usize, message: String) -> Error {
-    Error::new(ErrorKind::InvalidInput, format!("line {line}: {message}"))
+    Error::new(ErrorKind::InvalidInput, format!("line {line}: {}", Registry::hide_secrets(&message)))
 }
 
 /// Explains a message of the TOML parser about `line`, if its cause is a common mistake.
@@ -30,6 +32,11 @@ pub(super) fn with_hint(line: &str, message: String) -> String {
         return message;
     };
     format!("{hint} ({message})")
+}
+
+/// Returns the message of the TOML parser in one line.
+pub(super) fn parser_message(error: &toml::de::Error) -> String {
+    redact_keys(&Vec::from_iter(error.message().lines()).join(", "))
 }
 
 /// Adds the path of the file to an error.

@@ -13,7 +13,7 @@ use leasehold_core::{
 };
 
 use super::{OpenStack, Stack, open::BuiltStack, source::Source};
-use crate::url::IfMissing;
+use crate::{Registry, url::IfMissing};
 
 impl Stack {
     /// Checks that each underlying store has the layers that its role was recorded through.
@@ -259,7 +259,7 @@ fn deferred(member: &Stack, stack: &Stack, role: &str) -> Store {
     );
     let urls = member.stores().into_iter().map(StoreUrl);
     let (names, expected): (Vec<_>, Vec<_>) =
-        urls.map(|url| (url.split_query().0, expected_capabilities(url))).unzip();
+        urls.map(|url| (url.split_query().0, expected_capabilities(&member.registry, url))).unzip();
     let mut capabilities =
         expected.into_iter().reduce(Capabilities::intersection).expect("a stack has a store");
     if !matches!(member.source, Source::Url(_)) {
@@ -267,8 +267,16 @@ fn deferred(member: &Stack, stack: &Stack, role: &str) -> Store {
         // can span several stores.
         capabilities = capabilities.without(Capability::ExactListSizes).without(Capability::AtomicBatch);
     }
-    if reads_copies(member) {
-        capabilities = capabilities.without(Capability::Linearizable);
+    for stack in member.with_descendants() {
+        capabilities = match &stack.source {
+            Source::Replicated(source) if source.writes_anywhere() => {
+                capabilities.weakened("a store with multi-primary keys", [Capability::Linearizable])
+            }
+            Source::Replicated(source) if source.reads_copies() => {
+                capabilities.relaxed("reading from replicas", [Capability::Linearizable])
+            }
+            _ => capabilities,
+        };
     }
     let below_layers = Stack { layers: Vec::new(), ..member.clone() };
     let open = move || {
@@ -284,11 +292,6 @@ fn deferred(member: &Stack, stack: &Stack, role: &str) -> Store {
     Store::new(Deferred::new(names.join(", "), capabilities, open).composite_depth(composite_depth(member)))
 }
 
-fn reads_copies(stack: &Stack) -> bool {
-    matches!(&stack.source, Source::Replicated(source) if source.reads_copies())
-        || stack.source.members().into_iter().any(reads_copies)
-}
-
 /// Returns the number of combined stores that contain each other below the layers of `stack`.
 fn composite_depth(stack: &Stack) -> u8 {
     // A namespace moves the keys of callers away from the records of the stores below it.
@@ -301,29 +304,12 @@ fn composite_depth(stack: &Stack) -> u8 {
 }
 
 /// Returns what a store of this kind offers. [`Deferred`] compares it at the first contact.
-fn expected_capabilities(url: StoreUrl<'_>) -> Capabilities {
-    use Capability::{
-        AllKeys, AtomicBatch, Attributes, ConditionalDelete, ConditionalPut, Durable, ExactListSizes,
-        Linearizable, UniqueVersions,
-    };
-
-    let scheme = url.scheme().unwrap_or("fs");
-    let is_bucket = matches!(scheme, "s3" | "r2" | "gs" | "az");
-    let is_offered = [
-        (Linearizable, true),
-        (ConditionalPut, true),
-        (ExactListSizes, true),
-        (Attributes, true),
-        (AtomicBatch, matches!(scheme, "etcd" | "postgres" | "postgresql" | "sqlite")),
-        (Durable, !url.parameters().any(|parameter| parameter == ("durable", "false"))),
-        (ConditionalDelete, !is_bucket),
-        (UniqueVersions, !is_bucket),
-        (AllKeys, !is_bucket),
-    ];
-    let offered =
-        is_offered.into_iter().filter_map(|(capability, is_offered)| is_offered.then_some(capability));
-    let capabilities = offered.fold(Capabilities::none(Limits::default()), Capabilities::with);
-    if is_bucket { capabilities.with_single_puts() } else { capabilities }
+fn expected_capabilities(registry: &Registry, url: StoreUrl<'_>) -> Capabilities {
+    let expected = registry.scheme_of(url.0).map_or(Capabilities::none(Limits::default()), |it| it.expected);
+    match url.parameters().any(|parameter| parameter == ("durable", "false")) {
+        true => expected.without(Capability::Durable),
+        false => expected,
+    }
 }
 
 #[cfg(all(test, unix, feature = "etcd", feature = "postgres", feature = "s3", feature = "sqlite"))]

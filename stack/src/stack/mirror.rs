@@ -93,8 +93,10 @@ impl Stack {
 
     /// Returns the layers of this stack that detect damage or change keys, and their prefix.
     pub(super) fn decoder(&self) -> Option<(String, impl Fn(Store) -> Result<Store> + Send + Sync + use<>)> {
-        // A value of `Atomic` cannot be read in one underlying store alone.
-        let layers = self.layers.iter().take_while(|(_, layer)| !matches!(layer, LayerSettings::Atomic(_)));
+        // A value of `Atomic` cannot be read in one underlying store alone. A registered layer may
+        // change values, so that the layers above it would take all of them for damaged.
+        let is_opaque = |it: &_| matches!(it, &LayerSettings::Atomic(_) | &LayerSettings::Registered(_));
+        let layers = self.layers.iter().take_while(|(_, layer)| !is_opaque(layer));
         let above = Self { layers: layers.cloned().collect(), ..self.clone() };
         if above.changing_layers().is_empty() {
             return None;

@@ -188,7 +188,7 @@ async fn combine_members(
     let parts = parts(&stack.source, &members);
     let opened = match &stack.source {
         Source::Url(url) => {
-            let store = crate::url::open_url(url, if_missing, &stack.variables).await?;
+            let store = stack.open_url(if_missing).await?;
             OpenStack::new(stack.restrict(divert_records(url, store)))
         }
         Source::Route(entries) => {

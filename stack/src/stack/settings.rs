@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytesize::ByteSize;
 use serde::{Deserialize, Deserializer, de};
 
-use super::{Place, key_source::KeySource};
+use super::{Place, key_source::KeySource, registered::RegisteredLayer};
 
 /// The settings of one layer.
 #[derive(Clone, Debug, Deserialize)]
@@ -25,9 +25,29 @@ pub(super) enum LayerSettings {
     Timeout(TimeoutSettings),
     Trace(TraceSettings),
     Verify(VerifySettings),
+    #[serde(skip)]
+    Registered(RegisteredLayer),
 }
 
 impl LayerSettings {
+    /// The names of the layers of Leasehold.
+    pub(super) const NAMES: [&str; 14] = [
+        "atomic",
+        "batch",
+        "cache",
+        "compress",
+        "encrypt",
+        "fault-injection",
+        "limit",
+        "metrics",
+        "namespace",
+        "read-only",
+        "retry",
+        "timeout",
+        "trace",
+        "verify",
+    ];
+
     /// Lets relative paths start at the directory of the file.
     pub(super) fn resolve_paths(&mut self, place: Place<'_>) {
         match self {
@@ -58,6 +78,7 @@ impl LayerSettings {
             Self::Timeout(_) => "timeout",
             Self::Trace(_) => "trace",
             Self::Verify(_) => "verify",
+            Self::Registered(layer) => layer.name(),
         }
     }
 }

@@ -271,9 +271,9 @@ impl EntrySettings {
             _ => {}
         }
         let stack = member(&self.url, place)?;
-        let is_used = |url: &str| earlier.iter().any(|entry| entry.stack.stores().contains(&url));
+        let is_used = |url: &str| earlier.iter().any(|entry| entry.stack.secret_urls().contains(&url));
         // Each `mem:` is another store.
-        if stack.stores().into_iter().any(|url| url != "mem:" && is_used(url)) {
+        if stack.secret_urls().into_iter().any(|url| url != "mem:" && is_used(url)) {
             return invalid(
                 "the list has this store already; write all patterns there: keys = [\"a/**\", \"b/**\"]",
             );

@@ -24,7 +24,7 @@ async fn expected_capabilities_are_those_of_each_adapter() {
     ));
     for url in urls {
         let if_missing = if url.starts_with("s3:") { IfMissing::Fail } else { IfMissing::Create };
-        let store = crate::url::open_url(&url, if_missing, &crate::url::Variables::default()).await.unwrap();
+        let store = Stack::from_url(&url).unwrap().open_url(if_missing).await.unwrap();
         // Notifications depend on the machine, and callers work without them.
         let offered = store.capabilities().without(Capability::Watch);
         let offered = match StoreUrl(&url).scheme() {
@@ -34,7 +34,7 @@ async fn expected_capabilities_are_those_of_each_adapter() {
             Some("s3") => offered.without(Capability::AllKeys),
             _ => offered,
         };
-        let expected = expected_capabilities(StoreUrl(&url));
+        let expected = expected_capabilities(&Registry::new(), StoreUrl(&url));
         assert_eq!(Vec::from_iter(expected.iter()), Vec::from_iter(offered.iter()), "{url}");
         assert_eq!(expected.has_single_puts(), offered.has_single_puts(), "{url}");
     }
