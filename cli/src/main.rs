@@ -38,8 +38,9 @@ mod version;
 
 use std::{env, ffi::OsString, iter, process::ExitCode, time::Duration};
 
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, builder::FalseyValueParser};
 use leasehold::Stack;
+use leasehold_operations::Handle;
 
 use crate::{
     admin::{Admin, log::LogSettings},
@@ -68,6 +69,11 @@ struct Cli {
     /// Use the store and the layers that this TOML file describes, instead of --store
     #[arg(long, value_name = "FILE", global = true, help_heading = "Store options")]
     config: Option<String>,
+
+    /// Bypass caches, replicas and delayed writes, as locks require
+    #[arg(long, env = "LEASEHOLD_LATEST", value_parser = FalseyValueParser::new(), hide_env_values = true)]
+    #[arg(global = true, help_heading = "Store options")]
+    latest: bool,
 
     /// Print only results and errors; a lock that others hold is not an error
     #[arg(short, long, global = true, help_heading = "Output options")]
@@ -189,6 +195,18 @@ impl Command {
             || matches!(self, Self::Data(Export(_) | Import(_) | Ls(_)))
     }
 
+    /// Returns the handle of the store that the command uses without `--latest`.
+    ///
+    /// `lock` must refuse a fast handle, from which its job would read old values. A command that
+    /// combines stores must see them as programs will.
+    fn default_handle(&self) -> Handle {
+        use Command::{Cluster, Ids, Leader, Locks, Maintain, Snapshot};
+        match self {
+            Maintain(_) | Snapshot(_) | Locks(_) | Leader(_) | Ids(_) | Cluster(_) => Handle::LatestIfOffered,
+            _ => Handle::Fast,
+        }
+    }
+
     /// Returns the settings of the log if the command is a server.
     fn log_settings(&self) -> Option<LogSettings> {
         match self {
@@ -293,7 +311,8 @@ async fn run(cli: Cli) -> Result<u8, CliError> {
     let is_dry_run = cli.is_dry_run || cli.command.only_describes();
     let reads_count =
         !is_dry_run && matches!(cli.command, Command::Data(_) | Command::Log(_) | Command::Serve(_));
-    let context = operation::create_context(is_dry_run, reads_count);
+    let handle = if cli.latest { Handle::Latest } else { cli.command.default_handle() };
+    let context = operation::create_context(is_dry_run, reads_count, handle);
     let command = Box::pin(dispatch(cli));
     let result = if is_dry_run { leasehold_stack::dry_run(command).await } else { command.await };
     match (result, context.flush().await) {

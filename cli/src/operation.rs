@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use leasehold::{BoxFuture, Error, ErrorKind};
 use leasehold_operations::{
-    Context, Meter, Mode, Observer, Operation, Plan, Report, Severity, Status, Summary,
+    Context, Handle, Meter, Mode, Observer, Operation, Plan, Report, Severity, Status, Summary,
 };
 
 use crate::{
@@ -16,9 +16,9 @@ use crate::{
 static CONTEXT: OnceLock<Context> = OnceLock::new();
 
 /// Creates the context of this process.
-pub(crate) fn create_context(is_dry_run: bool, counts_reads: bool) -> &'static Context {
+pub(crate) fn create_context(is_dry_run: bool, counts_reads: bool, handle: Handle) -> &'static Context {
     let mode = if is_dry_run { Mode::DryRun } else { Mode::Write };
-    CONTEXT.get_or_init(|| Context::new(mode, Terminal).counts_reads(counts_reads))
+    CONTEXT.get_or_init(|| Context::new(mode, Terminal).counts_reads(counts_reads).with_handle(handle))
 }
 
 /// Returns the context of this process, which knows whether the command has `--dry-run`.

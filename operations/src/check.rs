@@ -117,7 +117,7 @@ impl Audit {
             report.add(part, result);
         }
         let mut contested = Contested::default();
-        if let Some(part) = logs::check(store, &logs, self.read, &mut contested).await {
+        if let Some(part) = logs::check(cx, store, &logs, self.read, &mut contested).await {
             report.add(part, Ok(()));
         }
         contested.add_stack(opened).await;

@@ -5,7 +5,7 @@ use std::{mem, pin::pin, sync::Mutex, time::Duration};
 use futures_util::future::join_all;
 use leasehold_composites::{MirrorStore, TieredStore};
 use leasehold_core::{BoxFuture, Capability, Error, ErrorKind, Result, Store};
-use leasehold_stack::OpenStack;
+use leasehold_stack::{OpenStack, Registry, Stack};
 use tokio::time;
 
 use crate::Severity;
@@ -33,6 +33,28 @@ impl Mode {
     /// Returns the words for a real run, or those for a dry run.
     pub fn pick<T>(self, done: T, planned: T) -> T {
         if self.is_dry_run() { planned } else { done }
+    }
+}
+
+/// The choice between a store with its caches and replicas, and its [latest](Store::latest) handle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Handle {
+    /// The store as its stack describes it.
+    Fast,
+    /// The latest handle, unless the store lacks one. Jobs need it for the locks and logs in it.
+    LatestIfOffered,
+    /// The latest handle. Its calls fail if the store lacks one.
+    Latest,
+}
+
+impl Handle {
+    /// Returns this handle of `store`.
+    pub fn of(self, store: Store) -> Store {
+        match self {
+            Self::Fast => store,
+            Self::LatestIfOffered if !store.capabilities().supports(Capability::LatestReads) => store,
+            _ => store.latest(),
+        }
     }
 }
 
@@ -71,13 +93,39 @@ pub struct Context {
     mode: Mode,
     observer: Box<dyn Observer>,
     counts_reads: bool,
+    handle: Handle,
+    /// The schemes and layers of the block stores of logs.
+    pub(crate) registry: Registry,
     unflushed: Mutex<Vec<(Store, Vec<MirrorStore>)>>,
 }
 
 impl Context {
     /// Creates a context whose reads keep no value in a hot store.
     pub fn new(mode: Mode, observer: impl Observer + 'static) -> Self {
-        Self { mode, observer: Box::new(observer), counts_reads: false, unflushed: Mutex::default() }
+        let (registry, unflushed) = Default::default();
+        Self {
+            mode,
+            observer: Box::new(observer),
+            counts_reads: false,
+            handle: Handle::Fast,
+            registry,
+            unflushed,
+        }
+    }
+
+    /// Sets the handle that [`register`](Self::register) returns.
+    pub fn with_handle(self, handle: Handle) -> Self {
+        Self { handle, ..self }
+    }
+
+    /// Returns the handle of each store that operations use.
+    pub fn handle(&self) -> Handle {
+        self.handle
+    }
+
+    /// Prepares the context for a job that a service runs on `stack`.
+    pub(crate) fn of_service(self, stack: &Stack) -> Self {
+        Self { registry: stack.registry().clone(), handle: Handle::LatestIfOffered, ..self }
     }
 
     /// Sets whether reads are those of a user, and so keep values hot.
@@ -90,8 +138,8 @@ impl Context {
         self.mode
     }
 
-    /// Remembers an opened stack for [`flush`](Self::flush).
-    pub fn register(&self, stack: OpenStack) -> OpenStack {
+    /// Remembers an opened stack for [`flush`](Self::flush), and chooses its [`Handle`].
+    pub fn register(&self, mut stack: OpenStack) -> OpenStack {
         if !self.counts_reads {
             stack.tiered.iter().for_each(TieredStore::ignore_reads);
         }
@@ -103,6 +151,7 @@ impl Context {
                 .expect("no thread panics with the lock")
                 .push((stack.store.clone(), stack.mirrors.clone()));
         }
+        stack.store = self.handle.of(stack.store);
         stack
     }
 

@@ -34,7 +34,7 @@ mod summary;
 pub mod text;
 pub mod tier;
 
-pub use context::{Context, Meter, Mode, Observer, Progress};
+pub use context::{Context, Handle, Meter, Mode, Observer, Progress};
 pub use error::explain;
 pub use operation::{Emit, Operation, Plan, Report};
 pub use summary::{Severity, Status, Summary};

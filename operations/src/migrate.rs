@@ -228,7 +228,7 @@ impl Migrate {
 
 /// Refuses an old store that has a live holder, because the new store would get a second one.
 pub(crate) async fn refuse_live_holder(cx: &Context, old: &Store, result: &str) -> Result<()> {
-    let (key, holder) = match live_holder(old).await {
+    let (key, holder) = match live_holder(&old.latest()).await {
         Ok(Some(found)) => found,
         Err(error) if !matches!(error.kind(), ErrorKind::Unsupported(_)) => return Err(error),
         _ => return Ok(()),

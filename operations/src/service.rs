@@ -78,7 +78,7 @@ impl Maintain {
     }
 
     async fn run(self) -> Result<MaintenanceReport> {
-        let (cx, mut parts) = (Context::new(self.mode, Tracing), Vec::new());
+        let (cx, mut parts) = (Context::new(self.mode, Tracing).of_service(&self.stack), Vec::new());
         let mut add = |part: MaintainedPart| {
             part.summary(self.mode)
                 .messages
@@ -154,7 +154,8 @@ impl IntoFuture for Check {
     type IntoFuture = BoxFuture<'static, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(async { self.0.run(&Context::new(Mode::Write, Tracing)).await })
+        let cx = Context::new(Mode::Write, Tracing).of_service(&self.0.stack);
+        Box::pin(async move { self.0.run(&cx).await })
     }
 }
 

@@ -20,18 +20,27 @@ const SCHEMES: [&str; 6] = ["fs", "mem", "postgres", "postgresql", "r2", "s3"];
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A store that opens at its first use. It closes when it is dropped or the interpreter exits.
+///
+/// Its [latest](Self::latest) handle shares all state with it.
+#[derive(Clone)]
 pub struct Connection {
     process: &'static Process,
     url: String,
     node: Node,
     /// The environment variables that are replaced for this store.
     variables: HashMap<String, Option<String>>,
-    /// The store with the stack from which it was opened.
-    store: OnceCell<(Store, Stack)>,
-    elections: OnceCell<Elections>,
+    is_latest: bool,
+    opened: Arc<OnceCell<Opened>>,
+    elections: Arc<OnceCell<Elections>>,
     sessions: Arc<Sessions>,
-    closed: SetOnce<()>,
+    closed: Arc<SetOnce<()>>,
     dropped: watch::Sender<()>,
+}
+
+struct Opened {
+    store: Store,
+    latest: Store,
+    stack: Stack,
 }
 
 impl Connection {
@@ -41,8 +50,13 @@ impl Connection {
         node: Node,
         variables: HashMap<String, Option<String>>,
     ) -> Self {
-        let (store, elections, sessions, closed, dropped) = Default::default();
-        Self { process, url, node, variables, store, elections, sessions, closed, dropped }
+        let (is_latest, opened, elections, sessions, closed, dropped) = Default::default();
+        Self { process, url, node, variables, is_latest, opened, elections, sessions, closed, dropped }
+    }
+
+    /// Returns the connection that uses [`Store::latest`].
+    pub fn latest(&self) -> Self {
+        Self { is_latest: true, ..self.clone() }
     }
 
     /// Opens the store in the first process. `url` is the caller's spelling, which is checked for
@@ -57,12 +71,12 @@ impl Connection {
                  \"r2://ACCOUNT/BUCKET\", \"postgres://HOST/DATABASE\" or \"mem:\""
             )));
         }
-        self.store.get_or_try_init(|| self.open_stack(stack, create)).await.map(drop)
+        self.opened.get_or_try_init(|| self.open_stack(stack, create)).await.map(drop)
     }
 
     /// Returns the store. After a fork or unpickling, the first call opens it again.
     pub async fn store(&self) -> Result<&Store> {
-        Ok(&self.opened().await?.0)
+        Ok(self.opened().await?.0)
     }
 
     /// Returns `value`, unless it has the header of a fenced store or the frame of a missing layer.
@@ -84,7 +98,7 @@ impl Connection {
         Ok(Some((Content::new(self.process, body).await?, version)))
     }
 
-    async fn opened(&self) -> Result<&(Store, Stack)> {
+    async fn opened(&self) -> Result<(&Store, &Stack)> {
         let reopen = || async {
             let stack = Stack::from_url(&self.url)?;
             // A new, empty store would have locks of its own, which exclude no other process.
@@ -93,19 +107,27 @@ impl Connection {
             }
             Box::pin(self.open_stack(stack, false)).await
         };
-        self.store.get_or_try_init(reopen).await
+        let Opened { store, latest, stack } = self.opened.get_or_try_init(reopen).await?;
+        Ok((if self.is_latest { latest } else { store }, stack))
+    }
+
+    /// Returns the store for locks. The session of the latest handle must not serve the fast one.
+    async fn linearizable_store(&self) -> Result<&Store> {
+        let store = self.store().await?;
+        store.require(Capability::Linearizable).map(|()| store)
     }
 
     pub async fn locks(&self, ttl: Ttl) -> Result<Arc<Locks>> {
+        let store = self.linearizable_store().await?;
         if let Some(locks) = self.sessions.get(ttl) {
             return Ok(locks);
         }
-        let connect = Locks::connect(self.store().await?.clone(), self.node.clone());
+        let connect = Locks::connect(store.clone(), self.node.clone());
         Ok(self.sessions.insert(ttl, connect.ttl(ttl).deferred().await?))
     }
 
     pub async fn elections(&self) -> Result<&Elections> {
-        let store = self.store().await?;
+        let store = self.linearizable_store().await?;
         self.elections
             .get_or_try_init(|| Box::pin(Elections::connect(store.clone(), self.node.clone())))
             .await
@@ -115,7 +137,7 @@ impl Connection {
     pub async fn close(&self) -> Result<()> {
         // Fails if it was closed before.
         let _ = self.closed.set(());
-        close(&self.sessions, self.store.get().map(|(store, _)| store).filter(|_| self.has_layers())).await
+        close(&self.sessions, self.opened.get().map(|it| &it.store).filter(|_| self.has_layers())).await
     }
 
     /// Waits until `close` is called.
@@ -128,7 +150,7 @@ impl Connection {
         Stack::is_stack_file(&self.url)
     }
 
-    async fn open_stack(&self, mut stack: Stack, create: bool) -> Result<(Store, Stack)> {
+    async fn open_stack(&self, mut stack: Stack, create: bool) -> Result<Opened> {
         for (name, value) in &self.variables {
             stack = stack.with_variable(name, value.as_deref());
         }
@@ -149,7 +171,7 @@ impl Connection {
                 eprintln!("pyleasehold: the last writes may not be stored: {error}");
             }
         });
-        Ok((store, stack))
+        Ok(Opened { latest: store.latest(), store, stack })
     }
 }
 

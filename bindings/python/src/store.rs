@@ -36,6 +36,10 @@ impl Store {
         Ok(Self(process.own(Arc::new(Connection::new(process, url, node, variables)))))
     }
 
+    fn latest(&self) -> PyResult<Self> {
+        Ok(Self(self.0.process.own(Arc::new(self.0.get()?.latest()))))
+    }
+
     fn is_inherited(&self) -> bool {
         !self.0.process.is_current()
     }

@@ -210,3 +210,21 @@ def test_update_that_raises_ends_its_turn_at_once(store: Store) -> None:
     # While the exception keeps its attempts alive, each other update of the key waits.
     kept = [type(it).__name__ for entry in raised.traceback for it in entry.frame.f_locals.values()]
     assert "Attempts" not in kept
+
+
+def test_latest_bypasses_the_cache_and_has_locks(url: str, tmp_path: Path) -> None:
+    cache = 'cache = { mode = "bounded-staleness", capacity = "1MiB", max-age = "1h" }'
+    fast, other = pyleasehold.open(stack_file(tmp_path, url, cache)), pyleasehold.open(url)
+    other.put("key", b"old")
+    assert fast.get("key") == b"old"
+    other.put("key", b"new")
+    assert fast.get("key") == b"old"
+    latest = fast.latest()
+    with latest.lock("job"):
+        assert latest.get("key") == b"new"
+    with pytest.raises(pyleasehold.Error, match=r"store\.latest\(\)"):
+        fast.lock("job").acquire()
+    with pickle.loads(pickle.dumps(latest)).lock("job"):
+        fast.close()
+    with pytest.raises(pyleasehold.InvalidInput, match="closed"):
+        latest.get("key")

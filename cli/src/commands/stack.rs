@@ -1,10 +1,10 @@
 //! The command `stack`: prints the layers of a store and its guarantees.
 
 use clap::Args;
-use leasehold::{Capability, Level, MemberStore, OpenStack, Stack};
+use leasehold::{Capability, Level, MemberStore, Stack};
 use serde_json::{Value, json};
 
-use crate::{exit::CliError, output};
+use crate::{exit::CliError, operation::context, output};
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -20,7 +20,8 @@ pub(crate) struct StackArgs {
 
 pub(crate) async fn run(arguments: StackArgs, url: String) -> Result<u8, CliError> {
     let stack = Stack::from_url(&url)?;
-    let OpenStack { store, levels, .. } = stack.open_existing().await?;
+    let store = context().handle().of(stack.open_existing().await?.store);
+    let levels = store.levels();
     // The rest needs no server, so it is also printed during an outage.
     let servers = stack.server_findings().await.unwrap_or_else(|error| {
         output::print_warning(&format!("the test of the server cannot be read: {error}"));
@@ -72,6 +73,7 @@ fn label(capability: Capability) -> &'static str {
     match capability {
         Capability::Linearizable => "linearizable reads",
         Capability::AtomicBatch => "atomic batches",
+        Capability::LatestReads => "latest reads",
         _ => capability.name(),
     }
 }

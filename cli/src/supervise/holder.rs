@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use leasehold::ErrorKind;
+use leasehold_operations::Handle;
 use tokio::time;
 
 use super::{
@@ -13,6 +14,7 @@ use super::{
 use crate::{
     admin,
     exit::{CliError, EXIT_LOST},
+    operation::context,
     output,
     signals::Signals,
 };
@@ -32,7 +34,10 @@ pub(crate) async fn run(
     mut signals: Signals,
 ) -> Result<u8, CliError> {
     let name = resource.name();
-    let start = || RunningCommand::start(&options.command, resource.variables(), options.contain, None);
+    let mut variables = resource.variables();
+    // A job that reads from a cache under the lock would lose updates.
+    variables.extend((context().handle() == Handle::Latest).then(|| ("LEASEHOLD_LATEST", "true".to_owned())));
+    let start = || RunningCommand::start(&options.command, variables, options.contain, None);
     let Ended { status, reason, is_interrupted, has_ended } =
         match supervise(&resource, Margins::new(options.ttl), None, start, &mut signals).await {
             Ok(ended) => ended,

@@ -4,6 +4,7 @@ mod cloud_services;
 #[cfg(all(feature = "azure", feature = "gcs"))]
 mod credentials;
 mod defaults;
+mod latest;
 mod layers;
 mod minio;
 mod round_trips;

@@ -66,11 +66,12 @@ impl SnapshotRepository {
     /// Uses `store` as a repository. Writes nothing.
     ///
     /// # Errors
-    /// Returns [`Unsupported`](leasehold_core::ErrorKind::Unsupported) if the store is not
-    /// [`Linearizable`](Capability::Linearizable). The calls that change the repository also need
+    /// Returns [`Unsupported`](leasehold_core::ErrorKind::Unsupported) if the store lacks
+    /// [`LatestReads`](Capability::LatestReads). The calls that change the repository also need
     /// [`ConditionalPut`](Capability::ConditionalPut), so a read-only one can only be listed,
     /// verified and restored.
     pub fn new(store: Store) -> Result<Self> {
+        let store = store.latest();
         store.require(Capability::Linearizable)?;
         Ok(Self(store))
     }

@@ -5,10 +5,11 @@ use leasehold_log::{Cut, Log};
 
 use super::report::CheckedPart;
 use crate::{
+    Context, Mode,
     contested::Contested,
     explain, health,
     logs::{
-        addresses::opener_without_writes,
+        addresses::opener_with,
         blocks::{ENCRYPT_ADVICE, block_problems, unencrypted_store},
         found::FoundLogs,
     },
@@ -24,12 +25,13 @@ struct Totals {
 
 /// Checks each log. Returns `None` if there is none.
 pub(super) async fn check(
+    cx: &Context,
     store: &Store,
     found: &FoundLogs,
     reads_all: bool,
     contested: &mut Contested,
 ) -> Option<CheckedPart> {
-    let logs = found.open(store, &opener_without_writes()).await;
+    let logs = found.open(store, &opener_with(&cx.registry, Mode::DryRun)).await;
     let (mut part, mut totals, number) = (CheckedPart::new("logs"), Totals::default(), logs.len() as u64);
     for (name, log) in logs {
         let result =

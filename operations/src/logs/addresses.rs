@@ -7,30 +7,31 @@ use leasehold_core::{
     store_url::{self, StoreUrl},
 };
 use leasehold_log::{Log, Opener};
-use leasehold_stack::{Stack, check_is_whole};
+use leasehold_stack::{Registry, Stack, check_is_whole};
 
 use crate::{
-    Context,
+    Context, Mode,
     stores::{open::open_existing, paths::refuse_database_inside},
 };
 
 /// Returns the opener for the block stores of logs. It never creates a store.
 pub fn opener() -> Opener {
-    opener_with(|stack| stack)
+    opener_with(&Registry::new(), Mode::Write)
 }
 
-/// Works like [`opener`], but the stores refuse writes.
-pub(crate) fn opener_without_writes() -> Opener {
-    opener_with(Stack::without_writes)
-}
-
-fn opener_with(change: fn(Stack) -> Stack) -> Opener {
-    Opener::new(move |address| async move {
-        check_address(&address)?;
-        Ok(change(Stack::from_url(&address)?).open_existing().await?.store)
+/// Works like [`opener`] with the names of `registry`. In a dry run, the stores refuse writes.
+pub(crate) fn opener_with(registry: &Registry, mode: Mode) -> Opener {
+    let (registry, for_roles) = (registry.clone(), registry.clone());
+    Opener::new(move |address| {
+        let stack = check_address(&address).and_then(|()| registry.stack(&address));
+        async move {
+            let stack = if mode.is_dry_run() { stack?.without_writes() } else { stack? };
+            Ok(stack.open_existing().await?.store)
+        }
     })
-    .checking_roles(|address| {
-        Box::pin(async move { check_is_whole(&Stack::from_url(&address)?.without_writes()).await })
+    .checking_roles(move |address| {
+        let stack = for_roles.stack(&address);
+        Box::pin(async move { check_is_whole(&stack?.without_writes()).await })
     })
 }
 

@@ -9,8 +9,10 @@ use leasehold_log::{
     Log, Opener,
     backup::{self, LOGS, LogKey},
 };
+use leasehold_stack::Registry;
 
-use super::addresses::opener_without_writes;
+use super::addresses::opener_with;
+use crate::Mode;
 
 #[derive(Debug, Default)]
 pub(crate) struct FoundLogs {
@@ -60,7 +62,7 @@ impl FoundLogs {
 
     /// Opens the logs that are not deleted. Returns each with its namespace and name.
     pub(crate) async fn open(&self, store: &Store, opener: &Opener) -> Vec<(String, Result<Log>)> {
-        let mut logs = Vec::new();
+        let (store, mut logs) = (&store.latest(), Vec::new());
         for (start, names) in &self.names {
             let namespace = start.strip_suffix('/').map_or(Ok(store.clone()), |name| store.namespace(name));
             // One damaged log fails the list, and must not hide the others.
@@ -85,7 +87,9 @@ impl FoundLogs {
 /// Returns the addresses of the block stores of all logs in `store`. Fails if one cannot be used.
 pub(crate) async fn block_stores(store: &Store) -> Result<BTreeSet<String>> {
     let mut addresses = BTreeSet::new();
-    for (_, log) in FoundLogs::list(store, "").await?.open(store, &opener_without_writes()).await {
+    for (_, log) in
+        FoundLogs::list(store, "").await?.open(store, &opener_with(&Registry::new(), Mode::DryRun)).await
+    {
         for store in log?.block_status().await?.into_iter().flat_map(|status| status.stores) {
             addresses.insert(store.problem.map_or(Ok(store.address), Err)?);
         }

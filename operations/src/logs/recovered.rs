@@ -36,7 +36,7 @@ pub(crate) async fn cut_restored_logs(
             _ if let Some(outer) = &outer => {
                 Err(Error::invalid_input(format!("the mirror is {outer}, so use the outermost stack file")))
             }
-            Some(folder) => backup::cut_copy(store, folder, &opener()).await,
+            Some(folder) => backup::cut_copy(&store.latest(), folder, &opener()).await,
             None => Err(Error::invalid_input("it is outside of the namespace of this stack file")),
         };
         are_whole &= result.as_ref().is_ok_and(|cuts| cuts.iter().all(|cut| cut.is_lossless));

@@ -41,8 +41,8 @@ pub(super) async fn acquire(stack: &Stack, store: &Store) -> Result<Turn> {
 /// Returns the store of the lease.
 ///
 /// A combined store has it in its first underlying store, beside the records that no sync or run
-/// copies or moves. The lease then does not depend on the replicas, and also works for regions,
-/// which have no leases.
+/// copies or moves. The lease then does not depend on the replicas, and also works for regions
+/// with multi-primary keys, which have no leases.
 async fn place(stack: &Stack, store: &Store) -> Result<Store> {
     let Some(&(_, mut member)) = lasting_members(stack).first() else {
         return Ok(store.clone());

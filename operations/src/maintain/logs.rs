@@ -20,10 +20,7 @@ use super::{
 use crate::{
     Context, Emit, Progress,
     contested::Contested,
-    logs::{
-        addresses::{opener, opener_without_writes},
-        found::FoundLogs,
-    },
+    logs::{addresses::opener_with, found::FoundLogs},
     stores::standing::is_member,
 };
 
@@ -87,7 +84,7 @@ pub(super) async fn run(
     if removed > 0 {
         emit(Task::Locks.ended(None, Ok(Work::RemovedSessions(removed))));
     }
-    let opener = cx.mode().pick(opener(), opener_without_writes());
+    let opener = opener_with(&cx.registry, cx.mode());
     for (name, log) in found.logs.open(store, &opener).await {
         let Ok(log) = log.map_err(|error| emit(Task::Log.ended(Some(name.clone()), Err(error)))) else {
             continue;

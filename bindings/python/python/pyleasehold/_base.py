@@ -32,15 +32,34 @@ class Leader(NamedTuple):
     proclaimed: bytes | None
 
 
+class _Connection:
+    """The state that a store shares with its `latest` handle."""
+
+    # The store and its latest handle.
+    opened: tuple[_native.Store, _native.Store] | None = None
+    is_closed = False
+
+
 class BaseStore(Generic[L]):
     _lock_type: type[L]
 
-    def __init__(self, url: str, node: str | None, variables: _settings.Variables | None = None) -> None:
+    def __init__(
+        self, url: str, node: str | None, variables: _settings.Variables | None = None, latest: bool = False
+    ) -> None:
         self._url, self._node, self._variables = url, node, variables or {}
         self._server = _settings.server_variables()
-        self._opened: _native.Store | None = None
-        self._is_closed = False
+        self._connection, self._is_latest = _Connection(), latest
         self._holds: Index = {}
+
+    def latest(self) -> Self:
+        """Returns a handle of this store that bypasses caches, replicas and delayed writes.
+
+        Locks need it if a stack file has such layers. Also read through it while you hold a lock.
+        Closing either handle closes both.
+        """
+        latest = object.__new__(type(self))
+        vars(latest).update(vars(self), _is_latest=True)
+        return latest
 
     def lock(self, name: str, *, timeout: float | None = None, ttl: float = 10, shared: bool = False) -> L:
         """Returns a lock, which is not acquired yet.
@@ -81,7 +100,7 @@ class BaseStore(Generic[L]):
     def __reduce__(self) -> tuple[type[Self], tuple[object, ...]]:
         if self._url == "mem:":
             raise TypeError("a store in memory cannot be pickled; use a directory")
-        return type(self), (self._url, self._node, self._variables)
+        return type(self), (self._url, self._node, self._variables, self._is_latest)
 
     def __repr__(self) -> str:
         # The library has opened this URL, and it refuses URLs that contain credentials.
@@ -98,18 +117,19 @@ class BaseStore(Generic[L]):
     @property
     def _store(self) -> _native.Store:
         # Read once, because another thread can close the store.
-        if (opened := self._opened) is None or opened.is_inherited():
-            if self._is_closed:
+        if (opened := self._connection.opened) is None or opened[0].is_inherited():
+            if self._connection.is_closed:
                 raise InvalidInput("the store is closed; open it again")
             _process.register_exit()
             node = _settings.default_node() if self._node is None else self._node
-            opened = self._opened = _native.Store(self._url, node, self._server | self._variables)
-        return opened
+            store = _native.Store(self._url, node, self._server | self._variables)
+            opened = self._connection.opened = store, store.latest()
+        return opened[self._is_latest]
 
     def _close(self) -> _native.Call[object] | None:
-        self._is_closed = True
-        opened, self._opened = self._opened, None
-        return None if opened is None or opened.is_inherited() else opened.close()
+        self._connection.is_closed = True
+        opened, self._connection.opened = self._connection.opened, None
+        return None if opened is None or opened[0].is_inherited() else opened[0].close()
 
     def _put(
         self, key: str, value: Value, if_absent: bool, if_match: str | EllipsisType | None

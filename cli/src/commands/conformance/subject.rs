@@ -15,18 +15,22 @@ const LOST_RESPONSES: f64 = 0.5;
 /// Each case opens the store several times, as separate processes do. That is impossible for
 /// `mem:`, where each opening creates another store, and wrong for a stack that is only consistent
 /// for the users of one handle. Their cases share one handle.
+///
+/// The command has only the adapters of Leasehold, whose own tests lose responses.
 pub(super) async fn open(url: &str) -> Result<Subject, CliError> {
     let url = &without_nested_check(url);
     let stack = Stack::from_url(url)?;
     let store = open_or_create(url).await?;
     if stack.stores().contains(&"mem:") || !store.capabilities().supports(Capability::Linearizable) {
-        return Ok(Subject::shared(store));
+        return Ok(Subject::shared(store).trusting_outcomes());
     }
     let url = url.to_owned();
-    Ok(Subject::shared_by(store.to_string(), move || {
+    // The first handle is linearizable, so `latest` changes the others only with `--latest`.
+    let open = move || {
         let url = url.clone();
-        async move { leasehold::open(&url).await }
-    }))
+        async move { Ok(leasehold::open(&url).await?.latest()) }
+    };
+    Ok(Subject::shared_by(store.to_string(), open).trusting_outcomes())
 }
 
 /// Adds handles that reach the server through a proxy, which drops responses.
@@ -49,7 +53,7 @@ pub(super) async fn with_lost_responses(subject: Subject, url: &str) -> Subject 
         let (before, after) = (before.to_owned(), after.to_owned());
         return subject.lossy(move || {
             let url = format!("{before}{}{after}", proxy.address());
-            async move { leasehold::open(&url).await }
+            async move { Ok(leasehold::open(&url).await?.latest()) }
         });
     }
     subject

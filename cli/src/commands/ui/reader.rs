@@ -243,5 +243,7 @@ async fn open(stack: &Stack, open_may_write: bool) -> Result<OpenStack, CliError
                        another process has used the stack file";
         return Err(CliError::new(EXIT_FAILED, message));
     }
-    in_time(async { Ok(stack.open_existing().await?) }).await
+    let mut opened = in_time(async { Ok(stack.open_existing().await?) }).await?;
+    opened.store = leasehold_operations::Handle::LatestIfOffered.of(opened.store);
+    Ok(opened)
 }

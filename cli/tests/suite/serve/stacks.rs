@@ -30,7 +30,8 @@ fn jobs_name_what_is_behind_a_server() {
         assert!(output(command).contains("behind a server"), "{command}");
     }
     site.write("backup.toml", &format!("store = 'backup'\n{layer}"));
-    assert!(output("snapshot create backup.toml").contains("can have old values"));
+    // The snapshot asks the server for the latest values.
+    assert!(!output("snapshot create backup.toml").contains("can have old values"));
 }
 
 #[test]

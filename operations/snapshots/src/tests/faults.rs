@@ -3,7 +3,7 @@
 use std::{future::IntoFuture, time::Duration};
 
 use leasehold_conformance::ContentVersions;
-use leasehold_core::{Attributes, Capability, ErrorKind, Key, Store};
+use leasehold_core::{Attributes, ErrorKind, Key, Store};
 use leasehold_layers::{Batch, Fault, FaultInjection, Limit, OperationKind, Verify};
 use leasehold_memory::Memory;
 
@@ -160,11 +160,13 @@ async fn failed_store_leaves_a_snapshot_that_can_be_resumed() {
 }
 
 #[tokio::test]
-async fn write_behind_repository_is_refused() {
-    let [store, ..] = stores();
-    let error = crate::SnapshotRepository::new(store.layer(Batch::write_behind())).unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Unsupported(Capability::Linearizable));
-    assert!(error.message().contains("write-behind"), "{error}");
+async fn repository_with_write_behind_stores_its_snapshot_at_once() {
+    let [source, target, _] = stores();
+    source.put("a", "1").await.unwrap();
+    let delayed = target.clone().layer(Batch::write_behind().wait(Duration::from_secs(3600)));
+    let snapshot = crate::SnapshotRepository::new(delayed).unwrap().create(&source).await.unwrap();
+    let destination = stores()[0].clone();
+    assert_eq!(repository(&target).restore(&snapshot, &destination).await.unwrap().restored, 1);
 }
 
 #[tokio::test]
