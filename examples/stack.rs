@@ -1,122 +1,74 @@
-//! Shows five layers in one store, and two nodes that divide their work on it by shards.
+//! Shows the whole library: nodes in two regions keep cells in shards, on five layers.
 //!
 //! ```text
-//! node-1 ─┬─ Cache ── Compress ── Batch ── Tiered ─┬─ hot
-//! node-2 ─┘                                        └─ cold: Geo ─┬─ eu
-//!                                                                └─ us
+//! each node ── Cache ── Compress ── Batch ── Geo ─┬─ eu: Tiered ── hot, cold
+//!                                                 └─ us: Tiered ── hot, cold
 //! ```
 //!
-//! Leases need linearizable reads, which regions do not have. So the regions are the cold tier, and
-//! the hot store decides all writes. Here the three stores are in memory. In production, the hot
-//! store is a directory or a database, and the regions are buckets.
+//! Here all stores are in memory. In production, hot stores are directories or databases, and cold
+//! stores are buckets.
 //!
 //! ```sh
 //! cargo run -p leasehold --features composites,compress --example stack
 //! ```
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use leasehold::{
     Result, Store,
     coordination::{
         FencedStore, Node,
-        shards::{LeaseCoordinator, ShardCoordinator, ShardEvent, ShardGuard, ShardId},
+        shards::{Forwarded, LeaseCoordinator, LocalShard, ShardRouter},
     },
     layers::{Batch, Cache, Compress, Geo, Tiered},
     open,
 };
-use tokio::{sync::mpsc, task::JoinSet};
 
-const SHARDS: u32 = 4;
+const TENANTS: [&str; 3] = ["eu/acme", "eu/globex", "us/initech"];
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let regions = Geo::at("eu")
-        .region("eu", open("mem:").await?)
-        .region("us", open("mem:").await?)
-        .keys("reports/us/**", "us")? // the primary of all other keys is eu
-        .open()
-        .await?;
-    let tiers = Tiered::new(open("mem:").await?, regions.store().clone())
-        .min_idle(Duration::ZERO) // the default is seven days
-        .min_bytes(1_000)
-        .open()
-        .await?;
-    let cache = Cache::revalidate(64 << 20);
-    let store = tiers.store().clone();
-    let store = store.layer(Batch::group_commit()).layer(Compress::default()).layer(cache.clone());
-
-    write_reports_on_two_nodes(&store).await?;
-
-    // A service calls `run_every` for both of these.
-    let run = tiers.run().await?;
-    regions.run().await?;
-    println!("{} reports are cold, in both regions", run.moved);
-    println!("their {} bytes are stored as {}", run.moved * report().len() as u64, run.moved_bytes);
-
-    let hits_before = cache.stats().hits;
-    for _ in 0..3 {
-        let record = FencedStore::read_unfenced(&store, "reports/eu/0").await?;
-        assert_eq!(record.and_then(|record| record.value), Some(report().into()));
-    }
-    println!("read a cold report 3 times, with {} hits of the cache", cache.stats().hits - hits_before);
-    Ok(())
-}
-
-/// Runs two nodes until each shard has its reports, and each node has written some.
-async fn write_reports_on_two_nodes(store: &Store) -> Result<()> {
-    let (sender, mut results) = mpsc::channel(SHARDS as usize);
-    let (mut nodes, mut tasks) = (Vec::new(), JoinSet::new());
-    for name in ["node-1", "node-2"] {
-        let node = LeaseCoordinator::join(store.clone(), Node::new(name)?, SHARDS).await?;
-        tasks.spawn(serve(node.clone(), store.clone(), sender.clone()));
-        nodes.push(node);
-    }
-    let (mut writers, mut shards) = (BTreeSet::new(), BTreeSet::new());
-    while writers.len() < nodes.len() || shards.len() < SHARDS as usize {
-        let (writer, shard) = results.recv().await.expect("this function has a sender")?;
-        println!("{writer} has written the reports of shard {shard}");
-        writers.insert(writer);
-        shards.insert(shard);
-    }
-    drop(results);
-    for node in nodes {
-        node.leave().await?;
-    }
-    tasks.join_all().await;
-    Ok(())
-}
-
-/// Works on each shard that is assigned to `node`, until the node leaves.
-async fn serve(node: LeaseCoordinator, store: Store, results: mpsc::Sender<Result<(String, ShardId)>>) {
-    let mut workers = JoinSet::new();
-    while let Some(event) = node.next_event().await {
-        let ShardEvent::Assigned(guard) = event else { continue };
-        let (name, store, results) = (node.node().name().to_owned(), store.clone(), results.clone());
-        workers.spawn(async move {
-            let result = write_reports(&guard, store).await;
-            // The receiver ends before the nodes leave.
-            let _ = results.send(result.map(|()| (name, guard.shard()))).await;
-            tokio::select! {
-                () = guard.revoked() => {}
-                _ = guard.ended() => {}
-            }
-            // A shard that was lost needs no release.
-            let _ = guard.release().await;
-        });
-    }
-    workers.join_all().await;
-}
-
-/// Writes one report for each region. Fails if another node has taken the shard over.
-async fn write_reports(guard: &ShardGuard, store: Store) -> Result<()> {
-    let reports = guard.fenced(store);
+    // A service also calls `run_every` on its tiers and on its regions.
+    let eu = Tiered::new(open("mem:").await?, open("mem:").await?).open().await?;
+    let us = Tiered::new(open("mem:").await?, open("mem:").await?).open().await?;
+    let (mut routers, mut stores) = (Vec::new(), Vec::new());
     for region in ["eu", "us"] {
-        reports.put(format!("reports/{region}/{}", guard.shard()), report()).await?;
+        let store = open_stack(region, eu.store(), us.store()).await?;
+        // Coordinators need the latest values. All other reads may use the cache and the replicas.
+        let shards = LeaseCoordinator::join(store.latest(), Node::new(region)?, 8).await?;
+        routers.push(ShardRouter::start(shards, store.namespace("orders")?).await);
+        stores.push(store);
     }
-    Ok(())
+
+    for (router, other) in [(&routers[0], &routers[1]), (&routers[1], &routers[0])] {
+        for tenant in TENANTS {
+            // A service sends the request to `owner.address()` here.
+            let forward = async |_owner| match other.local(tenant)? {
+                Some(shard) => add_order(shard, tenant).await.map(Forwarded::Response),
+                None => Ok(Forwarded::NotOwner),
+            };
+            router.call(tenant, Duration::from_secs(60), |shard| add_order(shard, tenant), forward).await?;
+        }
+    }
+    for router in routers {
+        router.shutdown().await?;
+    }
+
+    for tenant in TENANTS {
+        let record = FencedStore::read_unfenced(&stores[1].latest(), format!("orders/{tenant}")).await?;
+        assert_eq!(record.and_then(|record| record.value), Some("2".into()));
+    }
+    println!("each tenant has 2 orders");
+    stores[0].flush().await.and(stores[1].flush().await)
 }
 
-fn report() -> String {
-    (1..=2_000).map(|number| format!("order {number} was shipped\n")).collect()
+async fn open_stack(region: &str, eu: &Store, us: &Store) -> Result<Store> {
+    let regions = Geo::at(region).region("eu", eu.clone()).region("us", us.clone());
+    let regions = regions.keys("orders/us/**", "us")?.open().await?; // eu has all other keys
+    let cache = Cache::bounded_staleness(64 << 20, Duration::from_secs(5));
+    Ok(regions.store().clone().layer(Batch::write_behind()).layer(Compress::default()).layer(cache))
+}
+
+async fn add_order(shard: LocalShard, tenant: &str) -> Result<()> {
+    shard.cell::<u32>(tenant)?.update(|orders| *orders += 1).await
 }

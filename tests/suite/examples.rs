@@ -15,8 +15,8 @@ fn examples_succeed_with_expected_output() {
     let directory = tempfile::tempdir().expect("there is a temporary directory");
     let store = directory.path().join("cluster").display().to_string();
     let runs: [(&str, &[&str], &str); 12] = [
-        ("adapter", &[], " passed, 0 failed"),
-        ("stack", &[], "8 reports are cold"),
+        ("adapter", &[], "for locks: safe"),
+        ("stack", &[], "each tenant has 2 orders"),
         ("bank", &[], &"the accounts have 300\n".repeat(5)),
         ("counter", &[&store], ""),
         ("singleton", &[&store, "node-1"], "step 3 is written"),

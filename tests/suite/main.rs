@@ -9,11 +9,16 @@ mod frame_guard;
 mod histories;
 mod hot_key;
 mod job_limits;
+mod latest;
 mod layers;
 mod list_levels;
 mod members;
+#[cfg(unix)]
+mod mission;
 mod open;
 mod random_stacks;
+#[cfg(all(unix, feature = "maintenance"))]
+mod registry;
 #[cfg(unix)]
 mod released;
 #[cfg(unix)]
