@@ -125,3 +125,19 @@ async fn adapter_default_batch_refuses_a_claimed_atomic_batch() {
     assert_eq!(error.kind(), ErrorKind::Unsupported(Capability::AtomicBatch));
     assert!(store.get("k").await.unwrap().is_none());
 }
+
+#[tokio::test]
+async fn flush_reaches_a_middleware_through_another_one() {
+    struct WritesAtFlush;
+
+    #[async_trait]
+    impl Middleware for WritesAtFlush {
+        async fn flush(&self, inner: &dyn StorageAdapter) -> Result<()> {
+            inner.put(&Key::new("audit")?, "1".into(), PutOptions::default()).await.map(drop)
+        }
+    }
+
+    let store = Store::new(Memory::new()).layer(WritesAtFlush.into_layer());
+    store.clone().layer(Freeze::<false>.into_layer()).flush().await.unwrap();
+    assert!(store.head("audit").await.unwrap().is_some());
+}

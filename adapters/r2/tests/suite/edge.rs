@@ -108,3 +108,16 @@ async fn written_key_is_read_from_edge_after_max_age() {
     assert_eq!(read_text(&store, "k").await, "one");
     assert_eq!(server.edge.misses.load(Ordering::SeqCst), 1);
 }
+
+#[tokio::test]
+async fn latest_handle_bypasses_the_edge_and_has_leases() {
+    let server = TestServer::start().await;
+    let (cached, direct) = (server.store_with_edge().await, server.direct_store().await);
+    direct.put("k", "old").await.unwrap();
+    assert_eq!(read_text(&cached, "k").await, "old");
+    direct.put("k", "newer").await.unwrap();
+    assert_eq!(read_text(&cached, "k").await, "old");
+    assert_eq!(cached.latest().head("k").await.unwrap().unwrap().size, 5);
+    let leases = Leases::connect(cached.latest(), Node::new("a").unwrap()).await.unwrap();
+    leases.acquire("job").await.unwrap().release().await.unwrap();
+}
