@@ -108,7 +108,7 @@ impl StorageAdapter for Table {
 async fn main() -> ExitCode {
     let subject = Subject::new("table", || async {
         let store = Store::new(Table::default());
-        // With a server, this line tests lost responses: `Fixture::over_tcp(server, Table::connect)`
+        // With a server, test lost responses: `Fixture::over_tcp(server, Table::connect)`
         Ok(Fixture::new(move || ready(Ok(store.clone()))).without_network())
     });
     let options = Options::default().effort(Effort::Light).until_decided();

@@ -14,7 +14,9 @@ use crate::{Capabilities, GetOptions, Key, Object, Result, StorageAdapter};
 /// The number of keys that a job copies between several stores at the same time.
 pub const MAX_CONCURRENT_KEYS: usize = 32;
 
-/// The memory of a job that only small values can use, in bytes. They need not wait for a long upload.
+/// The memory of a job that only small values can use, in bytes.
+///
+/// They then need not wait for a long upload.
 const SMALL_BYTES: usize = 16 << 20;
 
 /// The size of the largest value that counts as small, in bytes.

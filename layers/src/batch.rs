@@ -67,8 +67,8 @@ const MAX_IN_FLIGHT: usize = 4;
 ///
 /// Group commit weakens none, unless [`coalesce`](Batch::coalesce) is enabled. Write-behind removes
 /// [`Linearizable`](leasehold_core::Capability::Linearizable) and
-/// [`Durable`](leasehold_core::Capability::Durable). [`Store::latest`](leasehold_core::Store::latest)
-/// keeps both.
+/// [`Durable`](leasehold_core::Capability::Durable).
+/// [`Store::latest`](leasehold_core::Store::latest) keeps both.
 ///
 /// # Errors
 ///

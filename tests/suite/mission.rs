@@ -1,4 +1,4 @@
-//! Runs shards with cells through all layers, under kills and lost responses, with each coordinator.
+//! Runs shards with cells through all layers, with each coordinator, kills and lost responses.
 //!
 //! Each node has its own caches, batches and connections, like a process. Its cache keeps values
 //! for an hour, so a latest read that used it would stop all takeovers. Plain counters in both

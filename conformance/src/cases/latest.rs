@@ -1,4 +1,4 @@
-//! C1: the latest handle of a store is linearizable, whatever its other handles have cached.
+//! C1: the latest handle of a store is linearizable, also if other handles cache old values.
 
 use crate::{
     Case, CaseContext, CaseResult,

@@ -62,7 +62,7 @@ pub enum Backup {
     LeftOut,
 }
 
-/// Who chooses the part of a key that follows its folder.
+/// The source of the name that follows the folder in a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Name {
     /// Leasehold, which never uses one name as both a key and a folder.

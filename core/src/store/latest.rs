@@ -13,7 +13,7 @@ use crate::{
 };
 
 impl Store {
-    /// Returns a [linearizable](Capability::Linearizable) handle of this store, with all its layers.
+    /// Returns a [linearizable](Capability::Linearizable) handle of this store, with its layers.
     ///
     /// Its reads bypass caches and replicas, and fail while the primary store is unavailable. They
     /// see the writes that wait in a batch of this store. Its writes are stored when they return.

@@ -49,7 +49,8 @@ impl Store {
     ///
     /// ```
     /// # use leasehold_core::Store;
-    /// let store = Store::new(leasehold_memory::Memory::new()).namespace("acme")?.layer(|inner| inner);
+    /// let store = Store::new(leasehold_memory::Memory::new()).namespace("acme")?;
+    /// let store = store.layer(|inner| inner);
     /// let names = Vec::from_iter(store.levels().into_iter().map(|level| level.name));
     /// assert_eq!(names, ["mem:", "namespace", "unknown"]);
     /// # Ok::<(), leasehold_core::Error>(())

@@ -76,7 +76,7 @@ impl Batch {
         self.steps.iter().any(|(_, step)| !matches!(step, BatchStep::Get(_)))
     }
 
-    /// Returns the options for the write of the only key. They name the layers that have encoded it.
+    /// Returns the options for the write of the only key. They name the layers that encoded it.
     pub(crate) fn options(&self, base: Precondition) -> PutOptions {
         let mut options = PutOptions::from(base);
         if let Some((_, BatchStep::Put(_, last))) = self.steps.last() {

@@ -108,7 +108,9 @@ impl Check {
         Ok(())
     }
 
-    /// Reads records at the same time. A lock would let a list that is not polled block other calls.
+    /// Reads records at the same time.
+    ///
+    /// A lock would let a list that is not polled block other calls.
     pub(super) async fn read_records(&self, role: bool, layers: bool, atomic: bool) -> Result<()> {
         // This saves a later put a round trip. That put reports a failure.
         let wants_layers = layers || role && self.guard.handle.roles == Roles::All;

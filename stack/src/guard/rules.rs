@@ -26,7 +26,7 @@ pub(crate) struct Handle {
 /// The roles that a handle follows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Roles {
-    /// None, because a combined store or the clients of a server need the values as they are stored.
+    /// None, because a combined store or the clients of a server need the stored values.
     #[default]
     Ignored,
     /// Only those in a migration. The caller uses a namespace, whose stubs are its own.

@@ -33,7 +33,8 @@ impl Stack {
         Ok(())
     }
 
-    /// Returns the stores that this stack combines, each with its [role](leasehold_core::MemberStore::role).
+    /// Returns the stores that this stack combines, each with its
+    /// [role](leasehold_core::MemberStore::role).
     ///
     /// Returns nothing for a single store.
     pub fn members(&self) -> Vec<(String, &Self)> {

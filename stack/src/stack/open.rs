@@ -103,7 +103,8 @@ impl<'a> BuiltStack<'a> {
     ) -> BoxFuture<'a, Result<OpenStack>> {
         Box::pin(async move {
             let (mut source, holder) = open_source(self.stack, self.members, if_missing).await?;
-            // The guard also ends the announcement of a combined store, which saves a bucket a request.
+            // The guard also ends the announcement of a combined store. On a bucket, that saves a
+            // request.
             let is_needed = holder.is_some() || source.store.capabilities().has_single_puts();
             if !self.stack.is_in_memory()
                 && (is_needed || frames > Frames::Unchecked || self.layers.own.has_layers())

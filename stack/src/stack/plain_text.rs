@@ -12,7 +12,9 @@ use leasehold_core::{
 
 use super::{Stack, source::Source};
 
-/// Returns `true` if `stack` [decrypts](Store::decrypts). It asks a server, and opens no other store.
+/// Returns `true` if `stack` [decrypts](Store::decrypts).
+///
+/// It asks a server, and opens no other store.
 pub async fn decrypts(stack: &Stack) -> bool {
     let members = stack.source.members();
     let has_followers = matches!(stack.kind(), Some(Kind::Mirror | Kind::Tiered));

@@ -48,7 +48,8 @@ impl Exclude {
             true => pattern(&escaped(&self.text)).ok(),
             false => completed(),
         };
-        // As a pattern, `app/[id]` would match `app/d`. But a file `*.pem` must not disable `*.pem`.
+        // As a pattern, `app/[id]` would match `app/d`. But a file with the name `*.pem` must not
+        // disable the pattern `*.pem`.
         let is_only_path = self.text.contains(['[', '{']) && !self.text.contains(['*', '?']);
         match (&mut self.patterns, path) {
             (Ok(patterns), Some(path)) if !is_only_path => patterns.push(path),
