@@ -20,6 +20,9 @@ pub(crate) const RETRY_FOR: Duration = Duration::from_secs(10);
 /// The time limit of one call to the store.
 pub(crate) const CALL_WITHIN: Duration = Duration::from_secs(5);
 
+/// The time limit of one call of a fenced store, whose values can be large.
+pub(crate) const MAX_CALL_TIME: Duration = Duration::from_secs(10);
+
 /// The number of records that one task reads at a time.
 pub(crate) const MAX_CONCURRENT_READS: usize = 16;
 
@@ -77,7 +80,14 @@ fn timed_out(limit: Duration) -> Error {
 /// Lists the keys that start with `prefix`. Fails with a `Timeout` if the next entry takes longer
 /// than [`CALL_WITHIN`].
 pub(crate) fn listed(store: &Store, prefix: &str) -> BoxStream<'static, Result<Entry>> {
-    let entries = store.list(prefix).stream();
+    with_timeouts(store, store.list(prefix).stream())
+}
+
+/// Works like [`listed`] for any list of `store`.
+pub(crate) fn with_timeouts(
+    store: &Store,
+    entries: BoxStream<'static, Result<Entry>>,
+) -> BoxStream<'static, Result<Entry>> {
     let clock = store.environment().clock.clone();
     stream::try_unfold((entries, clock), async |(mut entries, clock)| {
         let entry = read_with_timeout(&*clock, CALL_WITHIN, Box::pin(entries.try_next())).await?;

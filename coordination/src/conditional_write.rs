@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use leasehold_core::{Backoff, Bytes, Error, ErrorKind, Key, Precondition, Result, Store, Version};
 
 use crate::{
     call::{may_recover, read_with_timeout, write_with_timeout},
     history::History,
+    request_limit::{Access, RequestLimit},
 };
 
 /// The maximum number of times that a write is sent.
@@ -35,6 +37,8 @@ pub(crate) struct ConditionalWrite<'a> {
     pub(crate) base: Option<&'a Version>,
     /// The history in `bytes`.
     pub(crate) history: &'a History,
+    /// `None` for the records of coordination, whose writes must not wait.
+    pub(crate) limit: Option<&'a RequestLimit>,
 }
 
 /// The outcome of a write according to the stored record.
@@ -87,9 +91,16 @@ impl ConditionalWrite<'_> {
         let mut unknown = false;
         let qualified = |error: Error, unknown| if unknown { error.indeterminate() } else { error };
         for attempt in 0..MAX_ATTEMPTS {
+            let permit = self.limit.map(|limit| limit.acquire(Access::Write, &*environment.clock));
+            let permit = OptionFuture::from(permit).await;
             let limit = time_left().map_err(|error| qualified(error, unknown))?;
             let put = self.store.put(self.key, self.bytes.clone()).precondition(precondition.clone());
-            let error = match write_with_timeout(&*environment.clock, limit, put.into_future()).await {
+            let put = write_with_timeout(&*environment.clock, limit, put.into_future());
+            let result = match permit {
+                Some(permit) => permit.send(put).await,
+                None => put.await,
+            };
+            let error = match result {
                 Ok(version) => return Ok(Some(version)),
                 Err(error) => error,
             };

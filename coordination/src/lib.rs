@@ -61,6 +61,7 @@ mod periodic_run;
 mod preflight;
 #[doc(hidden)]
 pub mod records;
+mod request_limit;
 mod sequences;
 pub mod shards;
 mod task;
@@ -73,7 +74,7 @@ mod wait;
 mod watch;
 
 pub use election::{Elections, Leadership};
-pub use fenced::{Cell, FencedList, FencedPut, FencedRecord, FencedStore};
+pub use fenced::{Cell, CellList, FencedList, FencedPut, FencedRecord, FencedStore};
 pub use latch::Latch;
 #[doc(hidden)]
 pub use lease::renewal::spawn_background;

@@ -54,6 +54,26 @@ impl Task {
     }
 }
 
+/// Awaits `work`, which continues while the caller is not polled, and ends if it is cancelled.
+///
+/// A caller that holds a permit could otherwise block all others, as in a `buffered` stream during
+/// the body of its loop.
+pub(crate) async fn detached<T: Send + 'static>(mut work: BoxFuture<'static, Result<T>>) -> Result<T> {
+    if let Some(result) = (&mut work).now_or_never() {
+        return result;
+    }
+    let (mut reply, result) = oneshot::channel();
+    let task = Task::new(Box::pin(async move {
+        tokio::select! {
+            biased;
+            () = reply.closed() => {}
+            result = work => drop(reply.send(result)),
+        }
+    }));
+    task.start();
+    task.wait_for(result).await
+}
+
 /// Runs `task` in the caller's runtime. Drops it if the caller has none.
 fn spawn(task: BoxFuture<'static, ()>) {
     // The simulation runs the tasks of its machines itself.

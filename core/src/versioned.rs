@@ -1,12 +1,17 @@
 //! Stored records with a format number, and the error for a number that this program does not know.
 //!
 //! The formats of a record are numbered from 1, and a program reads all of them up to its `newest`.
+//! The values of programs have no number, and keep their [`UnknownFields`] instead.
 //! This module is outside of the promise of compatibility.
+
+mod raw_json;
+mod unknown_fields;
 
 use std::fmt::Display;
 
 use leasehold_formats::UnknownFormat;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+pub use unknown_fields::{UnknownFields, change_json};
 
 use crate::{Bytes, Error, Json, Result};
 

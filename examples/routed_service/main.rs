@@ -4,7 +4,7 @@
 //!
 //! ```sh
 //! cargo build -p leasehold --example routed_service --features s3
-//! leasehold init fs:cluster                      # for several machines: s3://my-bucket/documents
+//! leasehold init fs:cluster                      # for several machines: s3://my-bucket
 //! for port in 7001 7002 7003; do
 //!   target/debug/examples/routed_service fs:cluster 127.0.0.1:$port &
 //! done
@@ -56,7 +56,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         return Err("pass the URL of a store, and an address such as 127.0.0.1:7001".into());
     };
     let mut terminate = unix::signal(unix::SignalKind::terminate())?;
-    let (store, for_clients) = (leasehold::open(url).await?, TcpListener::bind(address).await?);
+    // The namespace has the cluster, too. Otherwise another service would share its shards.
+    let store = leasehold::open(url).await?.namespace("documents")?;
+    let for_clients = TcpListener::bind(address).await?;
     let address = for_clients.local_addr()?;
     let for_peers = TcpListener::bind((address.ip(), 0)).await?;
     let metadata = NodeMetadata::default().address(for_peers.local_addr()?.to_string());

@@ -5,6 +5,7 @@
 #![cfg(unix)]
 #![expect(clippy::unwrap_used, reason = "a failed assumption fails the test")]
 
+mod cells;
 mod cluster;
 mod data;
 mod jobs;
@@ -85,6 +86,12 @@ fn measure() -> Table {
             "4,096 cells, read after each of 3 restarts without a put, bucket",
             paused(cluster::restart_with_cells()),
         ),
+        (
+            "3,000 updates of different cells at once, bucket with 400 requests a second",
+            paused(cells::burst()),
+        ),
+        ("100 updates of a cell that each delay its alarm, bucket", paused(cells::later_alarms())),
+        ("the daily sweep of 2,500 cells with alarms, of which 100 have changed", paused(cells::sweep())),
         ("a snapshot of 2,500 unchanged keys, bucket", paused(jobs::snapshot())),
         ("a sync of 2,500 unchanged keys, mirror of two buckets", paused(jobs::sync())),
         ("the first sync of 1,000 keys, mirror of two buckets", paused(jobs::first_sync())),

@@ -25,6 +25,8 @@ mod released;
 mod routed_service;
 #[cfg(all(unix, feature = "remote"))]
 mod sharded_service;
+#[cfg(all(unix, feature = "log"))]
+mod shop;
 mod stack_config;
 mod transactions;
 // These tests unpack their sample with GNU tar.

@@ -48,7 +48,7 @@ async fn start(url: &str) -> (Child, String) {
 }
 
 /// Returns the status and the body of the response.
-async fn request(address: &str, line: &str, body: &str) -> io::Result<(u16, String)> {
+pub(crate) async fn request(address: &str, line: &str, body: &str) -> io::Result<(u16, String)> {
     let (mut connection, mut response) = (TcpStream::connect(address).await?, String::new());
     let headers = format!("Host: test\r\nConnection: close\r\nContent-Length: {}", body.len());
     connection.write_all(format!("{line} HTTP/1.1\r\n{headers}\r\n\r\n{body}").as_bytes()).await?;
@@ -109,7 +109,7 @@ async fn wait_for_owners(store: &Store, addresses: &RefCell<Vec<String>>) {
     }
 }
 
-/// Starts a bucket, and returns it with its store and its URL.
+/// Starts a bucket, and returns it with the store of the service and its URL.
 async fn bucket() -> (ServerHandle, Store, String) {
     let server = S3Server::new(Store::new(Memory::new()))
         .bucket("bucket")
@@ -117,7 +117,7 @@ async fn bucket() -> (ServerHandle, Store, String) {
     let server = server.bind("127.0.0.1:0").await.unwrap();
     let bucket = S3::bucket("bucket").region("us-east-1").endpoint(server.url()).access_key("key", SECRET);
     let url = format!("s3://bucket?endpoint={}&region=us-east-1", server.url());
-    (server, Store::new(bucket.await.unwrap()), url)
+    (server, Store::new(bucket.await.unwrap()).namespace("documents").unwrap(), url)
 }
 
 /// Replaces each of three nodes, during which no request may fail. Then kills one.

@@ -15,6 +15,7 @@ mod put;
 mod stat;
 mod transact;
 mod transfer;
+mod unfenced;
 mod update;
 mod watch;
 

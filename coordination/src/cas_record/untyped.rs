@@ -125,6 +125,7 @@ impl UntypedRecord {
             bytes: &bytes,
             base: record.as_ref().map(|record| &record.version),
             history: &history,
+            limit: None,
         };
         let history_of = |bytes: &Bytes| self.decode(bytes).map(|(_, history)| history);
         match write.send(&|| Ok(CALL_WITHIN), &history_of).await {

@@ -6,7 +6,7 @@ use super::{
     header::{Header, internal_record, is_fenced},
     store::{FencedStore, MAX_ATTEMPTS},
 };
-use crate::{call::read_with_timeout, history::History};
+use crate::{call::read_with_timeout, history::History, request_limit::Access};
 
 impl FencedStore {
     /// Converts a value that was written to the plain store, or under another lease, into a record
@@ -71,18 +71,20 @@ impl FencedStore {
     /// Reads a value that was not written under this lease. Returns `None` if there is none, and no
     /// value for a tombstone.
     async fn read_foreign(&self, key: &Key) -> Result<Option<(Option<Bytes>, Version)>> {
-        let limit = self.time_left().map_err(|error| self.with_context(error, key))?;
-        let read = async {
-            let Some(object) = self.store.get(key).await? else { return Ok(None) };
-            let version = object.version().clone();
-            let bytes = object.bytes().await?;
-            if !is_fenced(&bytes) {
-                return Ok(Some((Some(bytes), version)));
-            }
-            let (header, value) = Header::decode(&bytes)?;
-            Ok((*header.lease != *self.lease).then_some((value, version)))
-        };
-        let read = read_with_timeout(&*self.store.environment().clock, limit, Box::pin(read));
+        let read = self.detached(key, |store, key| async move {
+            let read = async {
+                let Some(object) = store.store.get(&key).await? else { return Ok(None) };
+                let version = object.version().clone();
+                let bytes = object.bytes().await?;
+                if !is_fenced(&bytes) {
+                    return Ok(Some((Some(bytes), version)));
+                }
+                let (header, value) = Header::decode(&bytes)?;
+                Ok((*header.lease != *store.lease).then_some((value, version)))
+            };
+            let permit = store.permit(Access::Read).await;
+            permit.send(read_with_timeout(store.clock(), store.time_left()?, Box::pin(read))).await
+        });
         read.await.map_err(|error| self.with_context(error, key))
     }
 }

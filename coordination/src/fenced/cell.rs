@@ -1,24 +1,31 @@
 //! Cells: fenced values that their holder keeps in memory.
 //!
 //! `table` has the values and the waiting calls, `group` serves the calls that share a put, and
-//! `draft` is the value that their functions change.
+//! `draft` is the value that their functions change. `address` sends the requests of one cell.
 
+mod address;
 mod draft;
-mod finite;
 mod group;
+mod list;
+mod lossless;
 mod lru;
+mod review;
 mod table;
 
 use std::{fmt, marker::PhantomData, sync::Arc};
 
-use group::{Address, Function};
-use leasehold_core::{Error, ErrorKind, IntoKey, Result, safety::InternalFolder};
+use address::Address;
+use draft::Draft;
+pub(super) use draft::{Parsed, parse};
+use group::Work;
+use leasehold_core::{Bytes, Error, ErrorKind, IntoKey, Key, Result, Store, safety::InternalFolder};
+pub use list::CellList;
 use serde::{Serialize, de::DeserializeOwned};
 pub(super) use table::Cells;
 use table::Record;
 pub(crate) use table::{CellCache, DEFAULT_MAX_CELL_BYTES, OwnedCells};
 
-use super::{header::internal_record, store::FencedStore};
+use super::{alarm::Hint, header::internal_record, store::FencedStore};
 
 /// One JSON value of the type `T`, which its owner keeps in memory.
 ///
@@ -29,6 +36,7 @@ use super::{header::internal_record, store::FencedStore};
 /// # Guarantees
 /// - No call returns anything that is not stored.
 /// - No stored update is lost, also with wrong clocks.
+/// - An update keeps the fields that `T` does not know, as [`Store::update_json`] does.
 /// - Calls are linearizable if the rates of all clocks are within 1 % of real time. Otherwise a
 ///   former owner can return an old value from memory.
 ///
@@ -41,7 +49,7 @@ use super::{header::internal_record, store::FencedStore};
 ///   [`Throttled`](ErrorKind::Throttled).
 /// - The cell has what its JSON parses back to. So skipped fields are reset after each update.
 /// - The cell notices each fenced write of its ownership. It notices a change by another program,
-///   such as a restore, only when it writes or loads the value.
+///   such as a restore, at its next put or within one time to live.
 ///
 /// # Examples
 /// ```
@@ -68,7 +76,8 @@ impl FencedStore {
     ///
     /// # Errors
     /// - [`InvalidInput`](ErrorKind::InvalidInput) if `name` is not a valid key, is in a folder of
-    ///   Leasehold, or belongs to another shard.
+    ///   Leasehold, or belongs to another shard. Also if the key is in the namespace of an
+    ///   [alarm](crate::shards::StartShardRouter::alarm), and this store has another one.
     /// - [`Fenced`](ErrorKind::Fenced) if the lease has ended.
     pub fn cell<T>(&self, name: impl IntoKey) -> Result<Cell<T>> {
         let key = self.checked(name)?;
@@ -78,7 +87,16 @@ impl FencedStore {
             None => Ok(()),
         };
         accepted.map_err(|error| self.with_context(error, &key))?;
-        let address = Address { id: self.cells.id(self.path(&key)), store: self.clone(), key };
+        let path = self.path(&key);
+        let mut alarms = self.alarms.iter().filter(|alarm| path.starts_with(alarm.cells.base_and_prefix().1));
+        let alarm = alarms.clone().next().cloned();
+        // A sweep sees only the key, and must derive the name and the shard from it.
+        if alarms.any(|alarm| alarm.cells.base_and_prefix().1 != self.store.base_and_prefix().1) {
+            let message = "the key is in the namespace of an alarm; get the cell from exactly that namespace, \
+                           or keep it outside";
+            return Err(self.with_context(Error::invalid_input(message), &key));
+        }
+        let address = Address { id: self.cells.id(path), store: self.clone(), key, alarm };
         Ok(Cell { address: Arc::new(address), value: PhantomData })
     }
 
@@ -91,7 +109,64 @@ impl FencedStore {
     }
 }
 
+impl<T> Cell<T> {
+    /// Returns the name of the cell in its namespace.
+    pub fn name(&self) -> &Key {
+        &self.address.key
+    }
+
+    /// Returns the value if the cell is due. Otherwise deletes `hint`.
+    pub(crate) async fn review(&self, hint: Hint, is_last: bool) -> Result<Option<Bytes>> {
+        self.address.call(Work::Review { hint, is_last }).await
+    }
+
+    async fn remove(&self, is_erased: bool) -> Result<()> {
+        let remove = move |draft: &mut Draft| {
+            draft.clear(is_erased);
+            Ok(())
+        };
+        self.change(remove).await
+    }
+
+    /// Runs `function` on the draft of the next put.
+    async fn change<R: Send + 'static>(
+        &self,
+        mut function: impl FnMut(&mut Draft) -> Result<R> + Send + 'static,
+    ) -> Result<R> {
+        self.address.call(Work::Update(Box::new(move |draft| Ok(Box::new(function(draft)?))))).await
+    }
+}
+
 impl<T: Serialize + DeserializeOwned + Default + Send + Sync + 'static> Cell<T> {
+    /// Lists the cells in `store` whose names start with `prefix`, with their values.
+    ///
+    /// Any process can call it, because it needs no ownership and writes nothing. The names are in
+    /// ascending byte order, and deleted cells are skipped. Each value was stored at some moment
+    /// during the list.
+    ///
+    /// # Errors
+    /// Those of [`FencedStore::read_unfenced`], and [`Corrupt`](ErrorKind::Corrupt) if a value
+    /// cannot be parsed as `T`.
+    ///
+    /// # Cost
+    /// One list, and one read for each key, including the tombstones of deleted cells.
+    ///
+    /// # Examples
+    /// ```
+    /// # use leasehold_coordination::{Cell, Leases, Node};
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold_core::Result<()> {
+    /// # let store = leasehold_core::Store::new(leasehold_memory::Memory::new());
+    /// # let lease = Leases::connect(store.clone(), Node::new("node-1")?).await?.acquire("l").await?;
+    /// let orders = store.namespace("orders")?;
+    /// lease.fenced(orders.clone()).cell::<u64>("acme/1")?.update(|cents| *cents = 990).await?;
+    /// let page = Cell::<u64>::list(&orders, "acme/").limit(50).await?;
+    /// assert_eq!((page[0].0.as_str(), page[0].1), ("acme/1", 990));
+    /// # Ok(()) }
+    /// ```
+    pub fn list(store: &Store, prefix: impl AsRef<str>) -> CellList<T> {
+        CellList::new(store.latest(), prefix.as_ref().to_owned())
+    }
+
     /// Passes the stored value to `read`, and returns its result.
     ///
     /// If the value is in memory, the call does not wait for a put that is in flight.
@@ -105,14 +180,14 @@ impl<T: Serialize + DeserializeOwned + Default + Send + Sync + 'static> Cell<T> 
     /// The call can be cancelled and repeated at any time.
     ///
     /// # Cost
-    /// One read at the first use. Until the cell has been updated, one more in each time to live in
-    /// which it is used. No put, except [without the local check of
+    /// One read at the first use, and one in each time to live in which the cell is used without a
+    /// put. No put, except [without the local check of
     /// expiry](FencedStore::without_local_expiry_check).
     pub async fn read<R>(&self, read: impl FnOnce(&T) -> R) -> Result<R> {
         let address = &self.address;
         let (record, parsed) = match address.cached() {
-            Some(cached) => cached,
-            None => (address.call::<Arc<Record>>(None).await?, None),
+            Some(cached) if address.is_fresh(&cached.0) => cached,
+            _ => (address.call::<Arc<Record>>(Work::Read).await?, None),
         };
         let value = match parsed.and_then(|parsed| parsed.downcast::<T>().ok()) {
             Some(value) => value,
@@ -129,10 +204,13 @@ impl<T: Serialize + DeserializeOwned + Default + Send + Sync + 'static> Cell<T> 
     /// `change` runs again after a conflict, so it should have no side effects. If it can fail, use
     /// [`try_update`](Self::try_update), because this method stores the value after any result.
     ///
+    /// A missing cell that is still `T::default()` gets a tombstone, which stops late writes. For
+    /// names that clients choose, use [`update_existing`](Self::update_existing).
+    ///
     /// # Errors
     /// These errors change nothing, and spare the other updates of the put:
-    /// - [`InvalidInput`](ErrorKind::InvalidInput) if the new value is too large, or would not
-    ///   parse back.
+    /// - [`InvalidInput`](ErrorKind::InvalidInput) if the new value is too large, would not
+    ///   parse back, or has no certain place for an unknown field.
     /// - [`Unexpected`](ErrorKind::Unexpected) if `change` panics.
     ///
     /// Otherwise as for [`read`](Self::read). An error with
@@ -168,15 +246,34 @@ impl<T: Serialize + DeserializeOwned + Default + Send + Sync + 'static> Cell<T> 
         &self,
         mut change: impl FnMut(&mut T) -> Result<R, E> + Send + 'static,
     ) -> Result<R, E> {
-        let function: Function = Box::new(move |draft| {
-            let mut value = draft.take::<T>()?;
-            let result = change(&mut value);
-            if result.is_ok() {
-                draft.set(&value)?;
-            }
-            Ok(Box::new(result))
-        });
-        self.address.call(Some(function)).await?
+        self.change(move |draft| draft.update(&mut change)).await?
+    }
+
+    /// Works like [`update`](Self::update) if the cell has a value. Returns `None` otherwise.
+    ///
+    /// For a missing or deleted cell it writes nothing, like a [`read`](Self::read). So unknown
+    /// names leave no keys.
+    ///
+    /// # Errors
+    /// As for `update`.
+    pub async fn update_existing<R: Send + 'static>(
+        &self,
+        mut change: impl FnMut(&mut T) -> R + Send + 'static,
+    ) -> Result<Option<R>> {
+        self.try_update_existing(move |value| Ok(change(value))).await
+    }
+
+    /// Works like [`update_existing`](Self::update_existing), but `change` can fail.
+    ///
+    /// # Errors
+    /// As for [`try_update`](Self::try_update).
+    pub async fn try_update_existing<R: Send + 'static, E: From<Error> + Send + 'static>(
+        &self,
+        mut change: impl FnMut(&mut T) -> Result<R, E> + Send + 'static,
+    ) -> Result<Option<R>, E> {
+        let update =
+            move |draft: &mut Draft| draft.json.is_some().then(|| draft.update(&mut change)).transpose();
+        self.change(update).await?.transpose()
     }
 
     /// Deletes the value by writing a tombstone, so that the cell has `T::default()` again.
@@ -192,11 +289,39 @@ impl<T: Serialize + DeserializeOwned + Default + Send + Sync + 'static> Cell<T> 
     /// # Cost
     /// As for `update`.
     pub async fn delete(&self) -> Result<()> {
-        let function: Function = Box::new(|draft| {
-            draft.clear();
-            Ok(Box::new(()))
-        });
-        self.address.call(Some(function)).await
+        self.remove(false).await
+    }
+
+    /// Removes the key of a cell whose name is never used again.
+    ///
+    /// **Unlike [`delete`](Self::delete), this leaves nothing that stops late writes.** A late copy
+    /// of the request can remove a new cell of the same name, and a late copy of the cell's first
+    /// put can bring it back.
+    ///
+    /// # Errors
+    /// As for [`update`](Self::update).
+    ///
+    /// # Cost
+    /// One delete, after a read if the value is not in memory.
+    pub async fn erase(&self) -> Result<()> {
+        self.remove(true).await
+    }
+
+    /// Works like [`erase`](Self::erase) if the cell has a value that meets `condition`.
+    ///
+    /// Returns whether it has erased the cell. No update runs between the check and the removal.
+    ///
+    /// # Errors
+    /// As for [`update`](Self::update).
+    pub async fn erase_if(&self, mut condition: impl FnMut(&T) -> bool + Send + 'static) -> Result<bool> {
+        let erase = move |draft: &mut Draft| {
+            let erases = draft.json.is_some() && condition(&draft.take()?);
+            if erases {
+                draft.clear(true);
+            }
+            Ok(erases)
+        };
+        self.change(erase).await
     }
 }
 

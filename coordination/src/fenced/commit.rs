@@ -41,7 +41,10 @@ impl FencedStore {
         value: Option<&Bytes>,
     ) -> Result<()> {
         let _write = self.cells.other_write(self.path(key));
-        let written = self.send(key, base, history, value).await;
+        let (base, value) = (base.cloned(), value.cloned());
+        let send =
+            async move |store: Self, key| store.send(&key, base.as_ref(), history, value.as_ref()).await;
+        let written = self.detached(key, send).await;
         match &written {
             Ok(Some(record)) => self.cache(key, record.clone()),
             Ok(None) | Err(_) => self.uncache(key),
@@ -61,22 +64,26 @@ impl FencedStore {
         self.check_size(key, value)?;
         let header = Header { lease: (*self.lease).into(), token: self.token, history };
         let bytes = header.encode(value);
-        let write =
-            ConditionalWrite { store: &self.store, key, bytes: &bytes, base, history: &header.history };
+        let (store, history, limit) = (&self.store, &header.history, Some(&self.cells.limit));
+        let write = ConditionalWrite { store, key, bytes: &bytes, base, history, limit };
         let history_of = |record: &Bytes| Header::decode(record).map(|(header, _)| header.history);
         let version = write.send(&|| self.time_left(), &history_of).await;
         let version = version.map_err(|error| self.with_context(error, key))?;
         Ok(version.map(|version| RecordVersion { header, version }))
     }
 
-    /// Rejects a value that would not fit into a record with the longest possible header. A later
-    /// holder could not seal such a record.
-    pub(super) fn check_size(&self, key: &Key, value: Option<&Bytes>) -> Result<()> {
+    /// Returns the limit of a value, which leaves room for the longest possible header. A later
+    /// holder could otherwise not seal its record.
+    pub(super) fn max_value_bytes(&self) -> usize {
         let max_record_bytes =
             Body::MAX_COLLECT_BYTES.min(self.store.capabilities().limits().max_value_bytes);
-        let max_value_bytes = max_record_bytes.saturating_sub(MAX_HEADER_BYTES as u64);
+        (max_record_bytes as usize).saturating_sub(MAX_HEADER_BYTES)
+    }
+
+    pub(super) fn check_size(&self, key: &Key, value: Option<&Bytes>) -> Result<()> {
+        let max_value_bytes = self.max_value_bytes();
         match value {
-            Some(value) if value.len() as u64 > max_value_bytes => Err(self.with_context(
+            Some(value) if value.len() > max_value_bytes => Err(self.with_context(
                 Error::invalid_input(format!(
                     "a fenced value has at most {max_value_bytes} bytes, this one has {}",
                     value.len()

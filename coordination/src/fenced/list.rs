@@ -4,12 +4,12 @@ use std::future::{IntoFuture, ready};
 
 use futures_util::{
     future::BoxFuture,
-    stream::{BoxStream, StreamExt, TryStreamExt},
+    stream::{self, BoxStream, StreamExt, TryStreamExt},
 };
 use leasehold_core::{Bytes, Key, Result};
 
 use super::store::FencedStore;
-use crate::call::listed;
+use crate::{call::listed, request_limit::Access, task::detached};
 
 /// The number of values that are read concurrently.
 const MAX_READS: usize = 16;
@@ -72,7 +72,15 @@ impl FencedList {
     /// Returns the keys and values one by one.
     pub fn stream(self) -> BoxStream<'static, Result<(Key, Bytes)>> {
         let Self { store, prefix } = self;
-        listed(&store.store, &prefix)
+        let limited = store.clone();
+        let start = detached(Box::pin(async move {
+            let (mut rest, permit) =
+                (listed(&limited.store, &prefix).fuse(), limited.permit(Access::Read).await);
+            let first = permit.send(rest.try_next()).await?;
+            Ok(stream::iter(first.map(Ok)).chain(rest))
+        }));
+        stream::once(start)
+            .try_flatten()
             .map(move |entry| {
                 let store = store.clone();
                 async move {

@@ -1,8 +1,11 @@
 //! Reads fenced records without a lease.
 
-use leasehold_core::{Bytes, IntoKey, Result, Store, Version};
+use leasehold_core::{Bytes, IntoKey, Object, Result, Store, Version, safety::Frame};
 
-use super::{header::Header, store::FencedStore};
+use super::{
+    header::{Header, is_fenced},
+    store::FencedStore,
+};
 use crate::{
     Token,
     call::{CALL_WITHIN, read_with_timeout},
@@ -25,6 +28,24 @@ pub struct FencedRecord {
 }
 
 impl FencedStore {
+    /// Removes the header from a whole fenced record, and returns any other `object` unchanged.
+    ///
+    /// Returns `None` if the value was deleted.
+    ///
+    /// # Errors
+    /// As for [`read_unfenced`](Self::read_unfenced).
+    pub async fn without_header(mut object: Object) -> Result<Option<Object>> {
+        let start;
+        (start, object.body) = Frame::start(object.body).await?;
+        if !is_fenced(&start) {
+            return Ok(Some(object));
+        }
+        let mut metadata = object.metadata.clone();
+        let Some(value) = Header::decode(&object.bytes().await?)?.1 else { return Ok(None) };
+        metadata.size = value.len() as u64;
+        Ok(Some(Object::new(metadata, 0..value.len() as u64, value.into())))
+    }
+
     /// Reads a fenced record from a plain store, without a lease. Returns `None` if the key does
     /// not exist.
     ///

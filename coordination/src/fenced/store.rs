@@ -1,30 +1,29 @@
 //! A store whose writes carry a fencing token.
 
-use std::{
-    collections::HashMap,
-    fmt,
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use leasehold_core::{
-    Bytes, Capability, Change, Error, ErrorKind, IntoKey, Key, Result, Store, Version, turns::Turns,
+    Bytes, Capability, Change, Clock, Environment, Error, ErrorKind, IntoKey, Key, Result, Store, Version,
+    turns::Turns,
 };
 use parking_lot::Mutex;
 
 use super::{
+    alarm::Alarm,
     cell::{Cells, OwnedCells},
     header::Header,
-    read_limit::ReadLimit,
 };
-use crate::{Token, call::read_with_timeout, lease::validity::Validity};
+use crate::{
+    Token,
+    call::{MAX_CALL_TIME, read_with_timeout},
+    lease::validity::Validity,
+    request_limit::{Access, Permit},
+    task::detached,
+};
 
 /// The maximum number of attempts of a write, if other handles of the holder write the same key.
 pub(super) const MAX_ATTEMPTS: u32 = 100;
-
-/// The time limit of one call to the store. A call that hangs is retried.
-const MAX_CALL_TIME: Duration = Duration::from_secs(10);
 
 /// The maximum number of cached keys, of about 1 kB each. A put of a key that was evicted
 /// costs one read more.
@@ -66,6 +65,12 @@ const MAX_KEYS: usize = 65_536;
 /// - Each request must end within 10 s, and before the lease would expire. Store a value that takes
 ///   longer under a new plain key, and write only that key through the fenced store.
 ///
+/// # Bursts
+/// The fenced stores of a lease share a limit of concurrent requests, so that they do not delay its
+/// renewals. So do those of all locks of a [`Locks`](crate::Locks), and of all shards of a router.
+/// The limit grows while the store responds as fast as usual, and within a tenth of the time to
+/// live. Surplus calls wait, and have a certain outcome if the lease ends meanwhile.
+///
 /// # Stored format
 /// A record is one line of text with the lease, the token and the operation ID, followed by the
 /// unchanged value. `tail -n +2` prints the value. A delete writes a tombstone and never removes
@@ -88,8 +93,7 @@ pub struct FencedStore {
     pub(super) cells: Cells,
     /// `None` if cells can have any name.
     pub(super) placement: Option<Arc<Placement>>,
-    /// Limits the reads while it exists.
-    pub(super) read_limit: Weak<ReadLimit>,
+    pub(super) alarms: Arc<[Arc<Alarm>]>,
 }
 
 /// Returns the other leases from which the value of a key may pass to the holder, or an error if
@@ -126,9 +130,9 @@ impl FencedStore {
         validity: Arc<Validity>,
         cells: &OwnedCells,
     ) -> Self {
-        let (sealed, queues, placement, read_limit) = Default::default();
-        let (lease, validity, cells) = (lease.into(), Some(validity), cells.handle());
-        Self { store: store.latest(), lease, token, validity, sealed, queues, cells, placement, read_limit }
+        let (sealed, queues, placement, alarms) = Default::default();
+        let (store, lease, validity, cells) = (store.latest(), lease.into(), Some(validity), cells.handle());
+        Self { store, lease, token, validity, sealed, queues, cells, placement, alarms }
     }
 
     /// Returns this store with a cache that other holders on the same [`Store`] use, too.
@@ -144,11 +148,19 @@ impl FencedStore {
         Self { placement: Some(Arc::new(placement)), ..self }
     }
 
-    /// Returns this store with a limit of its reads, which ends when `read_limit` is dropped.
-    ///
-    /// That limits its puts, too, because the first put of a key follows a read.
-    pub(crate) fn with_read_limit(self, read_limit: &Arc<ReadLimit>) -> Self {
-        Self { read_limit: Arc::downgrade(read_limit), ..self }
+    /// Returns this store with the alarms of its router.
+    pub(crate) fn with_alarms(self, alarms: Arc<[Arc<Alarm>]>) -> Self {
+        Self { alarms, ..self }
+    }
+
+    /// Lets the requests of this handle pass those that have waited for less long.
+    pub(crate) fn set_waits_since(&mut self, time: Duration) {
+        self.cells.limit.waits_since = Some(time);
+    }
+
+    /// Returns whether the cell `name` belongs to this holder.
+    pub(crate) fn owns(&self, name: &str) -> bool {
+        self.placement.as_ref().is_none_or(|placement| placement(name).is_ok())
     }
 
     /// Returns a fenced store for the keys under `name`; see [`Store::namespace`].
@@ -244,7 +256,7 @@ impl FencedStore {
         // The store refuses a key that is too long.
         let Ok(path) = Key::from_stored(self.path(key)) else { return write.await };
         let mut place = self.queues.enter(path);
-        place.take_turn(&*self.store.environment().clock).await;
+        place.take_turn(self.clock()).await;
         place.run(write).await
     }
 
@@ -281,7 +293,10 @@ impl FencedStore {
     /// Reads a record, and caches its version. Fails if it belongs to another lease or carries a
     /// newer fencing token.
     pub(super) async fn read_current(&self, key: &Key) -> Result<CurrentValue> {
-        let current = self.read_uncached(key).await?;
+        let current = self.detached(key, |store, key| async move {
+            store.read_uncached(&key, store.permit(Access::Read).await).await
+        });
+        let current = current.await?;
         if let Some(base) = current.base.as_ref().filter(|base| self.is_sealed(Some(base))) {
             self.cache(key, base.clone());
         }
@@ -301,15 +316,8 @@ impl FencedStore {
     }
 
     /// Works like [`read_current`](Self::read_current), but changes no cache.
-    pub(super) async fn read_uncached(&self, key: &Key) -> Result<CurrentValue> {
-        let read = match self.read_limit.upgrade() {
-            Some(read_limit) => {
-                let (clock, store, key) = (self.store.environment().clock.clone(), self.clone(), key.clone());
-                read_limit.send(clock, Box::pin(async move { store.read(&key).await })).await
-            }
-            None => self.read(key).await,
-        };
-        let current = read.map_err(|error| self.with_context(error, key))?;
+    pub(super) async fn read_uncached(&self, key: &Key, permit: Permit<'_>) -> Result<CurrentValue> {
+        let current = permit.send(self.read(key)).await.map_err(|error| self.with_context(error, key))?;
         let error = match current.base.as_ref().map(|base| &base.header) {
             Some(header) if *header.lease != *self.lease && self.inherits(key, &header.lease) => {
                 return Ok(current);
@@ -333,7 +341,29 @@ impl FencedStore {
             let (header, value) = Header::decode_at(key, &object.bytes().await?)?;
             Ok(CurrentValue { base: Some(RecordVersion { header, version }), value })
         };
-        read_with_timeout(&*self.store.environment().clock, self.time_left()?, Box::pin(read)).await
+        read_with_timeout(self.clock(), self.time_left()?, Box::pin(read)).await
+    }
+
+    /// Waits until the limit allows a request. The caller must be a task, or [`detached`].
+    pub(super) async fn permit(&self, access: Access) -> Permit<'_> {
+        self.cells.limit.acquire(access, self.clock()).await
+    }
+
+    /// Runs `work` on copies of this store and of `key`; see [`detached`].
+    pub(super) fn detached<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'static>(
+        &self,
+        key: &Key,
+        work: impl FnOnce(Self, Key) -> F,
+    ) -> impl Future<Output = Result<T>> + Send {
+        detached(Box::pin(work(self.clone(), key.clone())))
+    }
+
+    pub(crate) fn environment(&self) -> &Environment {
+        self.store.environment()
+    }
+
+    pub(super) fn clock(&self) -> &dyn Clock {
+        &*self.store.environment().clock
     }
 
     /// Returns the cached version of a record, if it carries this fencing token.

@@ -136,7 +136,7 @@ fn fenced_store(store: &Store, token: u64) -> FencedStore {
         queues: Arc::default(),
         cells: super::OwnedCells::new(crate::Ttl::default()).handle(),
         placement: None,
-        read_limit: std::sync::Weak::new(),
+        alarms: Arc::default(),
     }
 }
 

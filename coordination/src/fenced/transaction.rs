@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use futures_util::FutureExt;
 use leasehold_core::{
     BatchOptions, ByteRange, Bytes, Error, GetOptions, GetResult, Key, Metadata, Middleware, Object,
     Operation, Outcome, Precondition, Result, StorageAdapter, Transaction, all_or_none, async_trait,
@@ -12,6 +13,7 @@ use super::{
     header::Header,
     store::{CurrentValue, FencedStore, MAX_ATTEMPTS, RecordVersion},
 };
+use crate::{request_limit::Access, task::detached};
 
 impl FencedStore {
     /// Reads and writes several fenced keys in one step, and returns the result of `body`.
@@ -109,17 +111,13 @@ impl Middleware for Records {
         Ok(GetResult::Found(Object::new(metadata, range, part.into())))
     }
 
-    async fn atomic_batch(
-        &self,
-        inner: &dyn StorageAdapter,
-        operations: Vec<Operation>,
-    ) -> Vec<Result<Outcome>> {
+    async fn atomic_batch(&self, _: &dyn StorageAdapter, operations: Vec<Operation>) -> Vec<Result<Outcome>> {
         let count = operations.len();
         let is_read = |operation: &Operation| matches!(operation, Operation::Get(_, options) if options.condition().is_none());
         let only_reads = operations.iter().all(is_read);
         let results = match only_reads {
-            true => self.validate(inner, operations).await,
-            false => self.commit(inner, operations).await,
+            true => self.validate(operations).await,
+            false => self.commit(operations).await,
         };
         results.unwrap_or_else(|error| (0..count).map(|_| Err(error.clone())).collect())
     }
@@ -127,11 +125,7 @@ impl Middleware for Records {
 
 impl Records {
     /// Performs the gets with which a transaction without writes checks that nothing has changed.
-    async fn validate(
-        &self,
-        inner: &dyn StorageAdapter,
-        gets: Vec<Operation>,
-    ) -> Result<Vec<Result<Outcome>>> {
+    async fn validate(&self, gets: Vec<Operation>) -> Result<Vec<Result<Outcome>>> {
         let (mut stored, mut unchanged) = (Vec::new(), Vec::new());
         for get in gets {
             let Operation::Get(key, options) = get else { continue };
@@ -139,7 +133,7 @@ impl Records {
             stored.push(Operation::Get(key, seen.compare(options)?));
             unchanged.push(if seen.has_value { GetResult::NotModified } else { GetResult::NotFound });
         }
-        let results = inner.batch(stored, BatchOptions::atomic()).await;
+        let results = self.send(Access::Read, stored).await?;
         let checked = results.into_iter().zip(unchanged).map(|(result, unchanged)| match result? {
             Outcome::Got(GetResult::NotModified) => Ok(Outcome::Got(unchanged)),
             _ => Err(Error::conflict("the record has changed since it was read")),
@@ -148,11 +142,7 @@ impl Records {
     }
 
     /// Performs the writes and conditions of a commit on the records of their keys.
-    async fn commit(
-        &self,
-        inner: &dyn StorageAdapter,
-        operations: Vec<Operation>,
-    ) -> Result<Vec<Result<Outcome>>> {
+    async fn commit(&self, operations: Vec<Operation>) -> Result<Vec<Result<Outcome>>> {
         let (mut stored, mut written, mut writes) = (Vec::new(), HashSet::new(), Vec::new());
         for operation in operations {
             let key = operation.key().clone();
@@ -180,8 +170,17 @@ impl Records {
             writes.push(self.fenced.cells.other_write(self.fenced.path(&key)));
             stored.push(Operation::Put(key, record.into(), precondition.into()));
         }
-        self.fenced.time_left()?;
-        Ok(inner.batch(stored, BatchOptions::atomic()).await)
+        self.send(Access::Write, stored).await
+    }
+
+    async fn send(&self, access: Access, operations: Vec<Operation>) -> Result<Vec<Result<Outcome>>> {
+        let fenced = self.fenced.clone();
+        let batch = async move {
+            let permit = fenced.permit(access).await;
+            fenced.time_left()?;
+            permit.send(fenced.store.adapter().batch(operations, BatchOptions::atomic()).map(Ok)).await
+        };
+        detached(Box::pin(batch)).await
     }
 
     async fn seen(&self, key: &Key) -> Result<Seen> {

@@ -1,6 +1,6 @@
 //! Changes that depend on the current value, and values stored as JSON.
 
-use leasehold_core::{Bytes, Change, Error, IntoKey, Json, Result, apply_delta};
+use leasehold_core::{Bytes, Change, Error, IntoKey, Json, Result, apply_delta, versioned::change_json};
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::store::FencedStore;
@@ -63,9 +63,11 @@ impl FencedStore {
 
     /// Works like [`update`](FencedStore::update) for a value that is stored as JSON.
     ///
+    /// It keeps the fields that `T` does not know, as
+    /// [`Store::update_json`](leasehold_core::Store::update_json) does.
+    ///
     /// # Errors
-    /// As for [`update`](FencedStore::update). [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if
-    /// the stored value cannot be parsed as `T`.
+    /// Those of [`update`](FencedStore::update), and of `Store::update_json`.
     ///
     /// # Cancel safety
     /// As for [`put`](FencedStore::put).
@@ -113,14 +115,8 @@ impl FencedStore {
     ) -> Result<Option<T>, E> {
         let key = key.into_written_key()?;
         let context = |error| self.with_context(error, &key);
-        let parse = |value: Bytes| Json::from_bytes(&value).map_err(context);
-        let stored = self
-            .try_update(&key, |value| -> Result<Change, E> {
-                let change = change(value.map(parse).transpose()?)?;
-                Ok(change.try_map(|value| Json(value).to_bytes().map_err(context))?)
-            })
-            .await?;
-        Ok(stored.map(parse).transpose()?)
+        let stored = self.try_update(&key, |value| change_json(value, &mut change, context)).await?;
+        Ok(stored.as_deref().map(Json::from_bytes).transpose().map_err(context)?)
     }
 
     /// Adds `delta` to a counter and returns the sum. A key without a value counts as 0.

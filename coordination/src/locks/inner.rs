@@ -14,6 +14,7 @@ use crate::{
     cas_record::CasRecord,
     lease::{CountDeletion, PREFIX},
     node::check_name,
+    request_limit::{MIN_REQUESTS, RequestLimit},
 };
 
 /// The maximum number of cached records. Beyond it the cache is cleared, which costs one read for
@@ -23,6 +24,8 @@ const MAX_RECORDS: usize = 4096;
 pub(super) struct LocksInner {
     pub(super) leases: Leases,
     pub(super) ttl: Ttl,
+    /// Limits the fenced requests of all locks, which depend on one session.
+    pub(super) limit: RequestLimit,
     /// The session of new claims.
     session: Mutex<Option<Arc<Session>>>,
     /// Held while a session is opened, so that concurrent requests open only one.
@@ -44,6 +47,7 @@ impl LocksInner {
         Self {
             leases,
             ttl,
+            limit: RequestLimit::new(MIN_REQUESTS),
             session: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
             dropped_claims: DroppedClaims::default(),

@@ -10,7 +10,11 @@ use std::{
 use leasehold_core::{Error, Result, Store};
 
 use super::release::HeldClaim;
-use crate::{EndReason, FencedStore, Token, fenced::OwnedCells, lease::validity::Validity};
+use crate::{
+    EndReason, FencedStore, Token,
+    fenced::{CellCache, DEFAULT_MAX_CELL_BYTES, OwnedCells},
+    lease::validity::Validity,
+};
 
 /// A lock that this process holds: exclusive, shared, or one permit of a semaphore.
 ///
@@ -45,7 +49,11 @@ impl Lock {
             token,
             exclusive,
             validity: Arc::new(Validity::within(claim.session.validity().clone())),
-            cells: OwnedCells::new(claim.inner.ttl),
+            cells: OwnedCells::sharing(
+                CellCache::new(DEFAULT_MAX_CELL_BYTES),
+                &claim.inner.limit,
+                claim.inner.ttl,
+            ),
             poll: claim.inner.ttl.poll(),
             claim: Some(claim),
         }

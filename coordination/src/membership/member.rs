@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     Node, Ttl,
-    call::{CALL_WITHIN, retry_transient, write_with_timeout},
+    call::{CALL_WITHIN, RETRY_FOR, retry_transient, write_with_timeout},
     cas_record::{CasRecord, Transition},
     lease::renewal::RenewalThread,
 };
@@ -251,7 +251,8 @@ impl Member {
     ///
     /// # Errors
     /// - [`Fenced`](ErrorKind::Fenced) if the node no longer took part.
-    /// - The store's error. Other nodes then treat the node as dead after its time to live.
+    /// - The store's error, after at most 10 s. Other nodes then treat the node as dead after its
+    ///   time to live.
     ///
     /// # Cancel safety
     /// If it is cancelled, the node sends no more heartbeats, but may remain listed as dead.
@@ -262,10 +263,15 @@ impl Member {
         let inner = &self.inner;
         // Stop the heartbeats first: one that is sent after the deletes would create the key again.
         inner.set_left(LeaveReason::Left);
-        // This write fails if another process has replaced the node. Its record must not be
-        // deleted.
-        inner.update_record(|record| record.draining = true).await?;
-        delete_member(inner.members.store(), inner.node.name()).await
+        let store = inner.members.store();
+        let leave = async {
+            // This write fails if another process has replaced the node. Its record must not be
+            // deleted.
+            inner.update_record(|record| record.draining = true).await?;
+            delete_member(store, inner.node.name()).await
+        };
+        // During an outage, the retries would outlast the time that a process has to stop.
+        write_with_timeout(&*store.environment().clock, RETRY_FOR, Box::pin(leave)).await
     }
 }
 

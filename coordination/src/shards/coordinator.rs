@@ -56,6 +56,13 @@ pub trait ShardCoordinator: fmt::Debug + Send + Sync + 'static {
         &[]
     }
 
+    /// Returns whether this node has reached the store in about the last time to live.
+    ///
+    /// Otherwise its [routes](Self::routes) can be outdated. The default returns `true`.
+    fn is_connected(&self) -> bool {
+        true
+    }
+
     /// Returns the shard of a key; see [`ShardId::of`].
     fn shard_of(&self, key: &str) -> ShardId {
         ShardId::of(key, self.count())

@@ -2,10 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use leasehold_core::{Error, Json, Key, Result, Store};
+use leasehold_core::{Error, ErrorKind, Json, Key, Result, Store};
 use serde::{Deserialize, Serialize};
 
-use crate::cas_record::{CasRecord, State, Transition};
+use super::leader::read_map;
+use crate::{
+    call::retry_transient,
+    cas_record::{CasRecord, State, Transition},
+};
 
 /// The key of the record. Without it, cells cannot pass to their new shards.
 pub const SHARD_COUNTS: &str = "_cluster/shard-counts";
@@ -64,8 +68,17 @@ impl Count {
     /// Refuses a number that may not replace the present one. Writes nothing.
     pub(super) async fn check(self, store: &Store) -> Result<CheckedCount> {
         let record = CasRecord::<Counts>::new(store.clone(), Key::new(SHARD_COUNTS)?);
-        let accepted = record.prefetch().await?.change_to(self);
-        accepted.map_err(|error| error.with_operation("join").with_store(store))?;
+        let mut counts = record.prefetch().await?;
+        if counts.present.is_none() {
+            // 0.1.4 has recorded no number, but its leader has written a map.
+            let map = match retry_transient(store.environment(), || read_map(store)).await {
+                // The coordinator reports that when it needs the map.
+                Err(error) if error.kind() == ErrorKind::Corrupt => None,
+                map => map?,
+            };
+            counts.present = map.map(|map| map.shards().len() as u32).filter(|count| *count > 0);
+        }
+        counts.change_to(self).map_err(|error| error.with_operation("join").with_store(store))?;
         Ok(CheckedCount(record, self))
     }
 }

@@ -10,6 +10,7 @@ use crate::{
     EndReason, FencedStore, Leases, Token, Ttl,
     fenced::{CellCache, OwnedCells},
     lease::validity::Validity,
+    request_limit::RequestLimit,
 };
 
 /// Returns a shard to the coordinator that assigned it.
@@ -69,9 +70,9 @@ impl ShardGuard {
         }
     }
 
-    /// Lets the stores that are fenced from now on keep their cells in `cache`.
-    pub(super) fn share_cells(&mut self, cache: Arc<CellCache>) {
-        self.cells = OwnedCells::in_cache(cache, self.ttl);
+    /// Lets the stores that are fenced from now on share the limits of memory and of requests.
+    pub(super) fn share(&mut self, cache: Arc<CellCache>, limit: &RequestLimit) {
+        self.cells = OwnedCells::sharing(cache, limit, self.ttl);
     }
 
     /// Returns the shard.

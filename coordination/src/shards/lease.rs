@@ -280,6 +280,11 @@ impl ShardCoordinator for LeaseCoordinator {
         &self.former_counts
     }
 
+    fn is_connected(&self) -> bool {
+        let Balancer { members, ttl, .. } = &*self.balancer;
+        self.balancer.clock().monotonic() < members.last_view().1 + 2 * ttl.get()
+    }
+
     async fn next_event(&self) -> Option<ShardEvent> {
         self.balancer.events.next().await
     }

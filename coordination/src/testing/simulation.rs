@@ -16,6 +16,7 @@
 //! simulation::locks` repeats that run. `LEASEHOLD_SEEDS=10000` runs more seeds, and
 //! `LEASEHOLD_EFFORT=full` runs ten times the default.
 
+mod alarms;
 mod barriers;
 mod cells;
 mod elections;

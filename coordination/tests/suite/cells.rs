@@ -1,6 +1,7 @@
 //! The cells of one lease: shared puts, failures, callers and eviction.
 
 use std::{
+    collections::HashMap,
     panic::resume_unwind,
     sync::{
         Arc,
@@ -9,10 +10,11 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{FutureExt, future::join_all};
+use futures_util::{FutureExt, StreamExt, future::join_all};
 use leasehold_coordination::{Cell, FencedStore, Lease, Locks, Node, TokioClock};
 use leasehold_core::{
-    Body, Error, ErrorKind, Key, Middleware, PutOptions, Result, StorageAdapter, Store, Version, async_trait,
+    Body, Capability, Change, Error, ErrorKind, Key, Middleware, PutOptions, Result, StorageAdapter, Store,
+    Version, async_trait,
 };
 use leasehold_layers::FaultInjection;
 use leasehold_memory::Memory;
@@ -202,7 +204,7 @@ async fn late_write_of_former_owner_appears_after_one_ttl() {
     assert_eq!((count(&cell).await, increment(&cell).await.unwrap()), (2, 3));
     world.requests();
     sleep(TTL * 10).await;
-    assert_eq!((count(&cell).await, world.requests()), (3, (0, 0)));
+    assert_eq!((count(&cell).await, world.requests()), (3, (1, 0)));
     assert_eq!(old.read(|_| ()).await.unwrap_err().kind(), ErrorKind::Fenced);
 }
 
@@ -439,4 +441,110 @@ async fn value_is_parsed_once_and_dropped_with_the_ownership() {
     cell.read(|it| it.0.fetch_add(1, Ordering::Relaxed)).await.unwrap();
     world.lease.release().await.unwrap();
     assert_eq!(Arc::into_inner(reads).map(AtomicUsize::into_inner), Some(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn updates_keep_the_fields_of_a_newer_release() {
+    let world = World::new().await;
+    let newer = r#"{"entries":[],"rate":0.0,"coupon":"tea"}"#;
+    world.fenced().put("k", newer).await.unwrap();
+    let cell = world.cell::<Account>();
+    cell.update(|_| ()).await.unwrap();
+    assert_eq!(world.stored().await.unwrap(), newer);
+    join_all(["a", "b"].map(|entry| cell.update(move |it| it.entries.push(entry.into())))).await;
+    let halve = |it: Option<Account>| Change::Put(Account { rate: 0.5, ..it.unwrap() });
+    world.fenced().update_json("k", halve).await.unwrap();
+    assert_eq!(world.stored().await.unwrap(), r#"{"entries":["a","b"],"rate":0.5,"coupon":"tea"}"#);
+    // Another type that has written the value can know more.
+    world.cell::<serde_json::Value>().update(|it| it["gift"] = true.into()).await.unwrap();
+    cell.update(|it| it.rate = 1.0).await.unwrap();
+    assert!(world.stored().await.unwrap().contains("gift"));
+    let (deleted, _) = tokio::join!(biased; cell.delete(), cell.update(|it| it.rate = 2.0));
+    assert_eq!(deleted.map(|()| world.stored()).unwrap().await.unwrap(), r#"{"entries":[],"rate":2.0}"#);
+}
+
+#[tokio::test(start_paused = true)]
+async fn missing_cell_stays_missing_unless_an_update_changes_it() {
+    let world = World::new().await;
+    let cell = world.cell::<u64>();
+    assert_eq!((cell.update_existing(|it| *it = 1).await.unwrap(), world.requests()), (None, (1, 0)));
+    cell.update(|_| ()).await.unwrap();
+    assert_eq!((world.requests(), world.stored().await), ((0, 1), None));
+    assert_eq!(cell.update_existing(|it| *it = 1).await.unwrap(), None);
+    increment(&cell).await.unwrap();
+    assert_eq!(cell.update_existing(std::mem::take).await.unwrap(), Some(1));
+    assert_eq!(world.stored().await.unwrap(), "0");
+}
+
+#[tokio::test(start_paused = true)]
+async fn cell_in_use_is_compared_with_the_store_once_in_a_ttl() {
+    let world = World::new().await;
+    let cell = world.cell::<u64>();
+    increment(&cell).await.unwrap();
+    for (changes, requests) in [(true, (0, 1)), (false, (1, 0))] {
+        sleep(TTL).await;
+        world.requests();
+        cell.update(move |count| *count += u64::from(changes)).await.unwrap();
+        assert_eq!((count(&cell).await, world.requests()), (2, requests));
+    }
+    world.data.delete("k").await.unwrap();
+    sleep(TTL).await;
+    assert_eq!((cell.update_existing(|_| ()).await.unwrap(), count(&cell).await), (None, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn erase_removes_the_key_on_each_store() {
+    for probe in [Probe::new(), Probe::without(Capability::ConditionalDelete)] {
+        let (store, world) = (probe.store(), World::new().await);
+        let cell = world.lease.fenced(store.clone()).cell::<u64>("k").unwrap();
+        increment(&cell).await.unwrap();
+        assert!(!cell.erase_if(|count| *count == 2).await.unwrap());
+        let (erased, sum) = tokio::join!(biased; cell.erase_if(|count| *count == 1), increment(&cell));
+        assert_eq!((erased.unwrap(), sum.unwrap(), store.list("").await.unwrap().len()), (true, 1, 1));
+        cell.delete().await.unwrap();
+        cell.erase().await.unwrap();
+        assert!(store.list("").await.unwrap().is_empty() && !cell.erase_if(|_| true).await.unwrap());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn list_has_pages_of_values_and_skips_deleted_cells() {
+    let world = World::new().await;
+    for (name, value) in [("a/1", "1"), ("a/2", "2"), ("a/3", "3"), ("a/4", "{"), ("a/5", "5"), ("b", "6")] {
+        world.fenced().put(name, value).await.unwrap();
+    }
+    world.fenced().delete("a/2").await.unwrap();
+    let list = || Cell::<u64>::list(&world.data, "a/");
+    let page = list().limit(2).await.unwrap();
+    assert_eq!(Vec::from_iter(page.iter().map(|(name, it)| (name.as_str(), *it))), [("a/1", 1), ("a/3", 3)]);
+    let rest = list().start_after(&page[1].0).stream().map(|it| it.map(|it| it.1).map_err(|it| it.kind()));
+    assert_eq!(rest.collect::<Vec<_>>().await, [Err(ErrorKind::Corrupt), Ok(5)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn unchanged_hash_map_needs_no_put() {
+    let world = World::new().await;
+    let cell = world.cell::<HashMap<u8, u8>>();
+    cell.update(|map| map.extend((0..50).map(|it| (it, it)))).await.unwrap();
+    world.requests();
+    cell.update(|_| ()).await.unwrap();
+    assert_eq!(world.requests(), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn value_that_json_would_change_is_refused_with_its_cause() {
+    #[derive(Default, Serialize, Deserialize)]
+    struct Patch {
+        #[serde(default, deserialize_with = "some", skip_serializing_if = "Option::is_none")]
+        name: Option<Option<u8>>,
+    }
+    fn some<'de, D: serde::Deserializer<'de>>(json: D) -> Result<Option<Option<u8>>, D::Error> {
+        Deserialize::deserialize(json).map(Some)
+    }
+    let world = World::new().await;
+    let error = world.cell::<Option<Option<u8>>>().update(|it| *it = Some(None)).await.unwrap_err();
+    assert!(error.message().contains("Some(None)"), "{error}");
+    let nest = |it: &mut serde_json::Value| (0..200).for_each(|_| *it = vec![it.take()].into());
+    assert!(world.cell().update(nest).await.unwrap_err().message().contains("127 levels"));
+    world.cell::<Patch>().update(|it| it.name = Some(None)).await.unwrap();
 }

@@ -25,6 +25,8 @@ mod preflight;
 mod renewal;
 mod service;
 mod sessions;
+mod shard_alarms;
+mod shard_bursts;
 mod shard_calls;
 mod shard_cells;
 mod shard_hooks;

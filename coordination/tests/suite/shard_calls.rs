@@ -8,7 +8,10 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use leasehold_coordination::shards::{Forwarded, LocalShard, Peer, ShardId, ShardRouter};
+use leasehold_coordination::{
+    Node,
+    shards::{Forwarded, LeaderCoordinator, LocalShard, Peer, ShardId, ShardRouter},
+};
 use leasehold_core::{Error, ErrorKind, Result, metrics::v24::set_default_local_recorder};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use parking_lot::Mutex;
@@ -143,4 +146,65 @@ async fn status_and_gauges_name_the_state_of_each_shard() {
     assert_eq!(a.status().remote.len(), 2);
     a.shutdown().await.unwrap();
     assert!(!a.status().is_ready() && a.local(&keys[2]).unwrap().is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn handlers_that_call_each_other_delay_no_handover() {
+    for kind in Kind::ALL {
+        let (service, keys) = (Service::new(kind, 2, Bucket::default()), keys(2));
+        let router = service.join("a").await.0.await;
+        sleep(60 * SECOND).await;
+        let call = async |own: &str, other: &str| {
+            let shard = router.local(own).unwrap().unwrap();
+            let call = async |key| {
+                shard
+                    .call(key, TIMEOUT, |shard| increment(shard, key), async |_| Ok(Forwarded::NotOwner))
+                    .await
+            };
+            call(other).await.unwrap();
+            shard.revoked().await;
+            sleep(SECOND).await;
+            // Its own shard still serves it.
+            assert_eq!(call(own).await.unwrap(), 1);
+            call(other).await.unwrap_err()
+        };
+        let stop = async {
+            sleep(SECOND).await;
+            router.shutdown().await.unwrap();
+        };
+        let start = Instant::now();
+        let (first, second, ()) = tokio::join!(call(&keys[0], &keys[1]), call(&keys[1], &keys[0]), stop);
+        assert!(first.is_retryable() && second.is_retryable() && start.elapsed() < 3 * SECOND, "{kind:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_without_its_store_is_not_ready_and_stops_in_time() {
+    for kind in Kind::ALL {
+        let service = Service::new(kind, 4, Bucket::default());
+        let (a, b) = (service.join("a").await.0.await, service.join("b").await.0.await);
+        sleep(90 * SECOND).await;
+        assert!(a.status().is_ready() && b.status().is_ready());
+        service.bucket.pause(1000 * SECOND);
+        let start = Instant::now();
+        b.shutdown().await.unwrap_err();
+        assert!(start.elapsed() < kind.default_ttl() + 10 * SECOND, "{kind:?}: {:?}", start.elapsed());
+        sleep(600 * SECOND).await;
+        assert!(!a.status().is_ready(), "{kind:?}");
+        sleep(500 * SECOND).await;
+        assert!(a.status().is_ready(), "{kind:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn observer_is_not_ready_after_all_owners_have_died() {
+    let service = Service::new(Kind::Leader, 4, Bucket::default());
+    let (start, network) = service.join("a").await;
+    let join = LeaderCoordinator::join(service.store(), Node::new("b").unwrap(), 4).observer();
+    let (_owner, observer) = (start.await, ShardRouter::start(join.await.unwrap(), service.store()).await);
+    sleep(60 * SECOND).await;
+    assert!(observer.status().is_ready());
+    network.set_disconnected(true);
+    sleep(60 * SECOND).await;
+    assert!(!observer.status().is_ready());
 }

@@ -133,3 +133,12 @@ async fn cell_passes_only_from_its_former_shard() {
     let error = cell(&router, "ada").update(|count| *count += 1).await.unwrap_err();
     assert!(error.message().contains("belongs to the lease"), "{error}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn shard_map_has_the_number_that_was_not_recorded() {
+    let service = Service::new(Kind::Leader, 8, Bucket::default());
+    start(&service, 8, 8).await.unwrap().shutdown().await.unwrap();
+    service.store().delete(leasehold_core::Key::new("_cluster/shard-counts").unwrap()).await.unwrap();
+    assert!(start(&service, 16, 16).await.unwrap_err().message().contains("reshard_from(8)"));
+    assert_eq!(start(&service, 16, 8).await.unwrap().coordinator().former_counts(), [8]);
+}

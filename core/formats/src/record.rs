@@ -24,6 +24,8 @@ pub enum Record {
     Member,
     ShardMap,
     ShardCounts,
+    AlarmHint,
+    AlarmSweep,
     ClusterId,
     ShardLocation,
     ShardLoss,
@@ -128,6 +130,7 @@ impl Record {
             Self::Proclamation
             | Self::Member
             | Self::ShardMap
+            | Self::AlarmSweep
             | Self::ShardLoss
             | Self::Log
             | Self::Atomic => (LeftOut, Fixed, Free, All),
@@ -141,6 +144,7 @@ impl Record {
                 (OfNamespace, Fixed, Repeatable, Optional)
             }
             Self::Conformance => (OfNamespace, Any, Free, Optional),
+            Self::AlarmHint => (Copied, Fixed, Free, All),
             Self::ShardHost => (Copied, Chosen, Free, All),
             Self::Endpoint => (Copied, Fixed, Free, Optional),
             // At the root, it can be a record of a later release.
@@ -193,6 +197,8 @@ impl Record {
             (Cluster, "members" | "requests", Some(_)) => Self::Member,
             (Cluster, "shard-map" | "topology", None) => Self::ShardMap,
             (Cluster, "shard-counts", None) => Self::ShardCounts,
+            (Cluster, "alarms", Some(name)) if name.contains("/hints/") => Self::AlarmHint,
+            (Cluster, "alarms", Some(_)) => Self::AlarmSweep,
             (Cluster, "shard-data-id", None) => Self::ClusterId,
             (Cluster, "shard-data", Some(_)) => Self::ShardLocation,
             (Cluster, "lost-shard-data" | "shard-data-gates", Some(_)) => Self::ShardLoss,

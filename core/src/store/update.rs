@@ -8,7 +8,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::hot_key::Caller;
 use crate::{
     Backoff, Body, DeleteOptions, Error, GetOptions, IntoKey, Json, Key, Metadata, Precondition, PutOptions,
-    Result, Store, trim_counter,
+    Result, Store, trim_counter, versioned::change_json,
 };
 
 /// An expected or a new value for [`Store::compare_and_swap`]: bytes, or [`ABSENT`](Value::ABSENT).
@@ -208,9 +208,14 @@ impl Store {
 
     /// Works like [`update`](Store::update) for a value that is stored as JSON.
     ///
+    /// Fields that `T` does not know stay in the objects that remain, so a rollback loses no data
+    /// of a newer release. To drop a field, declare it with `#[serde(default, skip_serializing)]`.
+    ///
     /// # Errors
-    /// Returns [`Corrupt`](crate::ErrorKind::Corrupt) if the stored value is not JSON that fits
-    /// `T`, or an error of [`update`](Store::update).
+    /// - [`Corrupt`](crate::ErrorKind::Corrupt) if the stored value is not JSON that fits `T`.
+    /// - [`InvalidInput`](crate::ErrorKind::InvalidInput) if the place of an unknown field is
+    ///   uncertain, as in a changed element of a list. Nothing is written then.
+    /// - The errors of [`update`](Store::update).
     pub async fn update_json<T: Serialize + DeserializeOwned>(
         &self,
         key: impl IntoKey + Send,
@@ -222,8 +227,7 @@ impl Store {
     /// Works like [`try_update`](Store::try_update) for a value that is stored as JSON.
     ///
     /// # Errors
-    /// Returns [`Corrupt`](crate::ErrorKind::Corrupt) if the stored value is not JSON that fits
-    /// `T`, or an error of [`try_update`](Store::try_update).
+    /// Returns the error of `change`, or one of [`update_json`](Store::update_json).
     pub async fn try_update_json<T: Serialize + DeserializeOwned, E: From<Error> + Send>(
         &self,
         key: impl IntoKey + Send,
@@ -231,14 +235,8 @@ impl Store {
     ) -> Result<Option<T>, E> {
         let key = key.into_written_key()?;
         let context = |error: Error| error.with_context("update", &key);
-        let parse = |bytes: Bytes| Json::from_bytes(&bytes).map_err(context);
-        let stored = self
-            .try_update(&key, |current| -> Result<Change, E> {
-                let change = change(current.map(parse).transpose()?)?;
-                Ok(change.try_map(|value| Json(value).to_bytes().map_err(context))?)
-            })
-            .await?;
-        Ok(stored.map(parse).transpose()?)
+        let stored = self.try_update(&key, |current| change_json(current, &mut change, context)).await?;
+        Ok(stored.as_deref().map(Json::from_bytes).transpose().map_err(context)?)
     }
 
     /// Starts an update whose steps the caller performs, for a `change` that must wait.

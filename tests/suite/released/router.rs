@@ -1,16 +1,22 @@
 //! The shards that routers have left. Each value of 0.1.3 has the visits of a shard's keys.
 
-use std::{collections::BTreeMap, sync::Mutex};
+use std::{
+    collections::BTreeMap,
+    sync::Mutex,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use leasehold::{
-    Store,
+    Key, Store, SystemClock,
     coordination::{
-        Node, Wait,
+        Cell, Node, Wait,
         shards::{LeaderCoordinator, LeaseCoordinator, Route, ShardCoordinator, ShardId, ShardRouter},
     },
     memory::Memory,
     snapshots::SnapshotRepository,
 };
+
+use leasehold_testkit::TestClock;
 
 use super::sample::{Sample, TIMEOUT};
 
@@ -80,4 +86,32 @@ async fn cell_passes_to_its_new_shard_after_a_restore() {
         };
         assert_eq!(shard.cell::<u64>("ada").unwrap().update(|visits| *visits).await.unwrap(), 3);
     }
+}
+
+#[tokio::test]
+async fn stored_hint_wakes_its_cell_after_a_restore() {
+    // The sample has swept at this time, so only the hint can find the cell.
+    let clock =
+        TestClock::following(SystemClock).starting_at(UNIX_EPOCH + Duration::from_secs(1_800_000_000));
+    let [source, repository, store] = [(); 3].map(|()| Store::new(Memory::new()).with_clock(clock.clone()));
+    let (hint, sweep) = include_str!("../../samples/0.3.0/alarm.txt").trim().split_once('\n').unwrap();
+    for (store, (key, json)) in
+        [(&source, hint.split_once(' ').unwrap()), (&store, sweep.split_once(' ').unwrap())]
+    {
+        store.put(Key::new(key).unwrap(), json).await.unwrap();
+    }
+    let cell = "leasehold-fenced/1 lease=shard-0 token=9 sequence=1 op=a recent= state=value\n7";
+    source.put("carts/123456789", cell).await.unwrap();
+    let repository = SnapshotRepository::new(repository).unwrap();
+    repository.restore(&repository.create(&source).await.unwrap(), &store).await.unwrap();
+    let (woken, mut names) = tokio::sync::mpsc::unbounded_channel();
+    let shards = LeaderCoordinator::join(store.clone(), Node::new("a").unwrap(), 1).await.unwrap();
+    let due = |seconds: &u64| Some(UNIX_EPOCH + Duration::from_secs(*seconds));
+    let wake = move |_, cell: Cell<u64>| {
+        woken.send(cell.name().clone()).unwrap();
+        async move { cell.delete().await }
+    };
+    let router = ShardRouter::start(shards, store).alarm("carts", due, wake).await;
+    assert_eq!(tokio::time::timeout(TIMEOUT, names.recv()).await.unwrap().unwrap().as_str(), "123456789");
+    router.shutdown().await.unwrap();
 }

@@ -25,6 +25,7 @@ use tokio::io::AsyncWriteExt;
 use super::{
     partial_file,
     transfer::{EXCLUDE_HELP, TransferArgs, Transferred, has_etag, is_equal, lists_etags},
+    unfenced,
 };
 use crate::{
     exit::{CliError, EXIT_NEGATIVE},
@@ -53,6 +54,9 @@ pub(crate) struct ExportArgs {
     /// Also copy the keys in which Leasehold stores its own state, which `ls --all` lists
     #[arg(short, long)]
     all: bool,
+    /// Copy fenced values and cells without their header, and skip the deleted ones
+    #[arg(long)]
+    unfenced: bool,
 }
 
 impl ExportArgs {
@@ -75,7 +79,9 @@ impl ExportArgs {
             is_exported
         };
         let entries = store.list(prefix).all().count_omitted(&omitted).stream();
-        let paths = entries.try_filter(|entry| ready(is_exported(&entry.key))).map_ok(|entry| {
+        let entries = entries.try_filter(|entry| ready(is_exported(&entry.key))).boxed();
+        let entries = if self.unfenced { unfenced::entries(&store, entries) } else { entries };
+        let paths = entries.map_ok(|entry| {
             let file = files.add(&entry.key[prefix.len()..]);
             (entry, file)
         });
@@ -179,18 +185,22 @@ impl ExportArgs {
             }
         };
         let is_replaced = replaced.is_some();
-        let deleted = || Error::conflict("the key was deleted meanwhile");
-        if is_replaced && lists_etags(store) && has_etag(&path, listed.clone()).await {
+        let get = async || {
+            let object =
+                if self.unfenced { unfenced::get(store, key).await? } else { store.get(key).await? };
+            object.ok_or_else(|| Error::conflict("the key was deleted meanwhile"))
+        };
+        if is_replaced && !self.unfenced && lists_etags(store) && has_etag(&path, listed.clone()).await {
             return Ok(Transferred::Unchanged);
         }
         let _memory = self.transfer.memory.reserve(listed.size).await;
-        if is_replaced && is_equal(&path, store.get(key).await?.ok_or_else(deleted)?).await? {
+        if is_replaced && is_equal(&path, get().await?).await? {
             return Ok(Transferred::Unchanged);
         }
         if is_replaced && !self.transfer.replace {
             return Ok(Transferred::skipped(key, format!("{path:?} has another content; see --replace")));
         }
-        let Object { metadata, range, body, .. } = store.get(key).await?.ok_or_else(deleted)?;
+        let Object { metadata, range, body, .. } = get().await?;
         let (frame, body) = Frame::peek(body).await?;
         if let Some(frame) = frame {
             if is_replaced && !has_frame(&path).map_err(not_written)? {

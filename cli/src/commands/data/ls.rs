@@ -7,7 +7,7 @@ use futures_util::{StreamExt, TryStreamExt};
 use indicatif::HumanBytes;
 use leasehold::{Entry, ListItem, Metadata, OmittedNames};
 
-use super::{metadata_json, modified};
+use super::{metadata_json, modified, unfenced};
 use crate::{exit::CliError, output, store};
 
 #[derive(Args, Debug)]
@@ -39,6 +39,9 @@ pub(crate) struct LsArgs {
     /// Also list the keys in which Leasehold stores its own state
     #[arg(short, long)]
     all: bool,
+    /// Read each value, skip deleted fenced values and cells, and print sizes without their header
+    #[arg(long)]
+    unfenced: bool,
     /// Also print the version, the size and the time of the last change
     #[arg(short, long)]
     long: bool,
@@ -61,11 +64,12 @@ impl LsArgs {
         if self.all {
             list = list.all();
         }
-        let list = list.limit(self.limit.unwrap_or(usize::MAX));
-        let mut entries = match self.delimiter {
+        let entries = match self.delimiter {
             Some(delimiter) => list.delimiter(delimiter).allow_empty_prefixes().stream(),
             None => list.stream().map_ok(ListItem::Entry).boxed(),
         };
+        let entries = if self.unfenced { unfenced::without_deleted(&store, entries) } else { entries };
+        let mut entries = entries.take(self.limit.unwrap_or(usize::MAX));
         let is_for_people = io::stdout().is_terminal();
         let mut needs_header = self.long && !self.json && is_for_people;
         while let Some(item) = entries.next().await {

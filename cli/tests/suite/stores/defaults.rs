@@ -302,4 +302,13 @@ async fn fenced_value_is_read_only_without_its_header() {
     assert!(watch.next_line().starts_with("leasehold-fenced/1 "));
     workspace.run("$LH get gone --unfenced").expect_error(1, "there is no key");
     assert!(workspace.run("$LH get state --raw").expect(0).stdout.starts_with("leasehold-fenced/1 "));
+
+    fenced.put("gone/below", "2").await.unwrap();
+    workspace.run("$LH put plain text").expect(0);
+    assert_eq!(workspace.run("$LH ls --unfenced --limit 2").expect(0).stdout, "gone/below\nplain\n");
+    assert!(workspace.run("$LH ls state --unfenced --json").expect(0).stdout.contains("\"size\":5,"));
+    for _ in 0..2 {
+        let export = "$LH export files --unfenced >&2 && cat files/gone/below files/plain files/state";
+        assert_eq!(workspace.run(export).expect(0).stdout, "2textready");
+    }
 }

@@ -1,12 +1,13 @@
 //! The cells that are in memory, and the calls that wait for them.
 
 use std::{
+    any::TypeId,
     collections::{BTreeMap, VecDeque},
     sync::{Arc, Weak},
     time::Duration,
 };
 
-use leasehold_core::{Bytes, StorageAdapter};
+use leasehold_core::{Bytes, StorageAdapter, Version};
 use parking_lot::Mutex;
 
 use super::{
@@ -14,7 +15,12 @@ use super::{
     group::Call,
     lru::{Id, Lru},
 };
-use crate::{Ttl, fenced::store::RecordVersion, task::Task};
+use crate::{
+    Ttl,
+    fenced::{alarm::Hint, store::RecordVersion},
+    request_limit::{MIN_REQUESTS, RequestLimit},
+    task::Task,
+};
 
 pub(crate) const DEFAULT_MAX_CELL_BYTES: usize = 256 << 20;
 
@@ -28,18 +34,28 @@ const RECORD_BYTES: usize = 1024;
 const PARSED_FACTOR: usize = 8;
 
 /// The stored state of a cell.
+#[derive(Clone)]
 pub(super) struct Record {
     /// A lease can fence several stores, which can have the same key.
     pub(super) adapter: Weak<dyn StorageAdapter>,
     pub(super) base: Option<RecordVersion>,
     /// `None` if the cell has no value.
     pub(super) json: Option<Bytes>,
-    /// The boot time at which it was read. `None` if the cell has put it: only then is it certain
-    /// that no earlier write can still arrive.
-    pub(super) read_at: Option<Duration>,
+    /// A type that knows each field of `json`.
+    pub(super) known_to: Option<TypeId>,
+    /// The boot time of the last request that found or wrote this version.
+    pub(super) checked_at: Duration,
+    /// Whether the cell has put it. Only then is it certain that no earlier write can still arrive.
+    pub(super) is_sealed: bool,
+    /// A stored hint of this ownership, on which the next put can rely.
+    pub(super) hint: Option<Hint>,
 }
 
 impl Record {
+    pub(super) fn version(&self) -> Option<&Version> {
+        self.base.as_ref().map(|base| &base.version)
+    }
+
     fn json_bytes(&self) -> usize {
         self.json.as_ref().map_or(0, Bytes::len)
     }
@@ -163,9 +179,8 @@ impl CellCache {
     pub(super) fn next_group(&self, id: &Id) -> Vec<Call> {
         let mut state = self.0.lock();
         let calls = &mut state.queues.get_mut(id).expect("a task has a queue").calls;
-        let first = &calls[0];
-        let count = calls.iter().take_while(|call| call.can_share_put_with(first)).count();
-        calls.drain(..count).collect()
+        let count = calls.iter().skip(1).take_while(|call| call.can_share_put_with(&calls[0])).count();
+        calls.drain(..=count).collect()
     }
 }
 
@@ -175,6 +190,8 @@ pub(in crate::fenced) struct Cells {
     cache: Arc<CellCache>,
     ownership: u64,
     pub(super) ttl: Ttl,
+    /// It also covers the other requests of these stores.
+    pub(in crate::fenced) limit: RequestLimit,
 }
 
 impl Cells {
@@ -205,18 +222,18 @@ impl Drop for OtherWrite<'_> {
 pub(crate) struct OwnedCells(Cells);
 
 impl OwnedCells {
-    /// Creates the cells of an ownership that has a limit of its own.
+    /// Creates the cells of an ownership that shares no limit.
     pub(crate) fn new(ttl: Ttl) -> Self {
-        Self::in_cache(CellCache::new(DEFAULT_MAX_CELL_BYTES), ttl)
+        Self::sharing(CellCache::new(DEFAULT_MAX_CELL_BYTES), &RequestLimit::new(MIN_REQUESTS), ttl)
     }
 
-    pub(crate) fn in_cache(cache: Arc<CellCache>, ttl: Ttl) -> Self {
+    pub(crate) fn sharing(cache: Arc<CellCache>, limit: &RequestLimit, ttl: Ttl) -> Self {
         let ownership = {
             let mut state = cache.0.lock();
             state.ownerships += 1;
             state.ownerships
         };
-        Self(Cells { cache, ownership, ttl })
+        Self(Cells { cache, ownership, ttl, limit: limit.for_ttl(ttl) })
     }
 
     pub(in crate::fenced) fn handle(&self) -> Cells {

@@ -127,6 +127,7 @@ impl IntoFuture for JoinLeaderCoordinator {
                 elections: Elections::beside(&leases),
                 leases,
                 count: count.shards,
+                is_observer: role == Role::Observer,
                 ttl,
                 options,
                 removal,
@@ -285,6 +286,10 @@ impl ShardCoordinator for LeaderCoordinator {
 
     fn former_counts(&self) -> &[u32] {
         &self.former_counts
+    }
+
+    fn is_connected(&self) -> bool {
+        self.node.identity.lock().session.validity().end_reason().is_none()
     }
 
     async fn next_event(&self) -> Option<ShardEvent> {

@@ -36,6 +36,7 @@ pub(super) struct ShardNode {
     pub(super) elections: Elections,
     /// The number of shards.
     pub(super) count: u32,
+    pub(super) is_observer: bool,
     pub(super) ttl: Ttl,
     pub(super) options: PlanOptions,
     pub(super) removal: Removal,

@@ -1,9 +1,9 @@
 //! Brings a request to the owner of its key.
 
-use std::{pin::pin, time::Duration};
+use std::{future::ready, pin::pin, time::Duration};
 
 use futures_util::FutureExt;
-use leasehold_core::{Backoff, Error, ErrorKind, Result};
+use leasehold_core::{Backoff, Environment, Error, ErrorKind, Result};
 
 use super::{LocalShard, Route, ShardRouter};
 use crate::{Wait, call::within, shards::routes::Peer};
@@ -33,6 +33,8 @@ impl<S> ShardRouter<S> {
     /// [`ConnectFailed`](Forwarded::ConnectFailed), so at most one handler starts. For any other
     /// failure, such as a broken connection, `forward` must return an error.
     ///
+    /// A handler that calls another one must use [`LocalShard::call`] instead.
+    ///
     /// # Errors
     /// - The error of `handle` or `forward`.
     /// - An indeterminate [`Timeout`](ErrorKind::Timeout) if one of them still runs after
@@ -52,7 +54,7 @@ impl<S> ShardRouter<S> {
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold_core::Result<()> {
     /// # let store = leasehold_core::Store::new(leasehold_memory::Memory::new());
     /// # let shards = LeaderCoordinator::join(store.clone(), Node::new("node-1")?, 4).await?;
-    /// # let router = ShardRouter::start(shards, store.namespace("visits")?).await;
+    /// # let router = ShardRouter::start(shards, store).await;
     /// let visits = router.call(
     ///     "ada",
     ///     Duration::from_secs(20),
@@ -67,51 +69,15 @@ impl<S> ShardRouter<S> {
         key: impl AsRef<str>,
         timeout: Duration,
         handle: impl FnOnce(LocalShard<S>) -> H,
-        mut forward: impl FnMut(Peer) -> F,
+        forward: impl FnMut(Peer) -> F,
     ) -> Result<T, E>
     where
         E: From<Error>,
         H: Future<Output = Result<T, E>>,
         F: Future<Output = Result<Forwarded<T>, E>>,
     {
-        let (key, environment) = (key.as_ref(), self.store.environment());
-        let (clock, start) = (&*environment.clock, environment.clock.monotonic());
-        let time_left = || timeout.saturating_sub(clock.monotonic().saturating_sub(start));
-        let timed_out = || {
-            let message = format!(
-                "the request has not ended within {timeout:.1?}; read its effect before you repeat it"
-            );
-            Error::new(ErrorKind::Timeout, message).indeterminate()
-        };
-        let mut failures = 0;
-        loop {
-            let owner = match self.route(key, Wait::For(time_left())).await? {
-                Route::Local(shard) => {
-                    // The handover waits for this request, also if the handler drops its shard.
-                    let handler = pin!(handle(shard.clone()));
-                    return within(clock, time_left(), handler).await.ok_or_else(timed_out)?;
-                }
-                Route::Remote(owner) => owner,
-            };
-            let problem = match within(clock, time_left(), pin!(forward(owner.clone())))
-                .await
-                .ok_or_else(timed_out)??
-            {
-                Forwarded::Response(response) => return Ok(response),
-                Forwarded::NotOwner => "does not serve it",
-                Forwarded::ConnectFailed => "cannot be reached",
-            };
-            let pause = environment.jitter(BACKOFF.delay(failures));
-            // An attempt in the last moment would turn this certain outcome into an unknown one.
-            if time_left() <= pause + BACKOFF.max_backoff {
-                let (shard, node) = (self.coordinator.shard_of(key), owner.name());
-                let message =
-                    format!("shard {shard} belongs to the node {node:?}, which {problem}; retry later");
-                return Err(Error::new(ErrorKind::Unavailable, message).into());
-            }
-            clock.sleep(pause).await;
-            failures = failures.saturating_add(1);
-        }
+        let key = key.as_ref();
+        call(self.0.store.environment(), None, timeout, |wait| self.route(key, wait), handle, forward).await
     }
 
     /// Returns the shard of `key` for a request that another node has forwarded.
@@ -128,6 +94,102 @@ impl<S> ShardRouter<S> {
             Some(Ok(Route::Local(shard))) => Ok(Some(shard)),
             Some(Err(error)) if error.kind() != ErrorKind::Unavailable => Err(error),
             _ => Ok(None),
+        }
+    }
+}
+
+impl<S> LocalShard<S> {
+    /// Works like [`ShardRouter::call`], for a handler or an alarm of this shard.
+    ///
+    /// Once this shard is revoked, the call waits no longer for the owner of `key`. The handover of
+    /// this shard waits for the caller, so two shards could otherwise wait for each other.
+    ///
+    /// # Errors
+    /// Those of [`ShardRouter::call`]. It also returns [`Unavailable`](ErrorKind::Unavailable) if it
+    /// stops waiting. No handler has started then.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, a handler may have started.
+    pub async fn call<T, E, H, F>(
+        &self,
+        key: impl AsRef<str>,
+        timeout: Duration,
+        handle: impl FnOnce(Self) -> H,
+        forward: impl FnMut(Peer) -> F,
+    ) -> Result<T, E>
+    where
+        E: From<Error>,
+        H: Future<Output = Result<T, E>>,
+        F: Future<Output = Result<Forwarded<T>, E>>,
+    {
+        let key = key.as_ref();
+        let route = |wait| match self.store.owns(key) && self.is_valid() {
+            true => ready(Ok(Route::Local(self.clone()))).left_future(),
+            false => (self.router)(key, wait).right_future(),
+        };
+        call(self.store.environment(), Some(self), timeout, route, handle, forward).await
+    }
+}
+
+/// Routes a request until a node accepts it, or the shard of its `caller` is revoked.
+async fn call<S, T, E, R, H, F>(
+    environment: &Environment,
+    caller: Option<&LocalShard<S>>,
+    timeout: Duration,
+    route: impl Fn(Wait) -> R,
+    handle: impl FnOnce(LocalShard<S>) -> H,
+    mut forward: impl FnMut(Peer) -> F,
+) -> Result<T, E>
+where
+    E: From<Error>,
+    R: Future<Output = Result<Route<S>>>,
+    H: Future<Output = Result<T, E>>,
+    F: Future<Output = Result<Forwarded<T>, E>>,
+{
+    let (clock, start) = (&*environment.clock, environment.clock.monotonic());
+    let time_left = || timeout.saturating_sub(clock.monotonic().saturating_sub(start));
+    let timed_out = || {
+        let message =
+            format!("the request has not ended within {timeout:.1?}; read its effect before you repeat it");
+        Error::new(ErrorKind::Timeout, message).indeterminate()
+    };
+    let mut failures = 0;
+    loop {
+        let owner = match unless_revoked(caller, route(Wait::For(time_left()))).await?? {
+            Route::Local(shard) => {
+                // The handover waits for this request, also if the handler drops its shard.
+                let handler = pin!(handle(shard.clone()));
+                return within(clock, time_left(), handler).await.ok_or_else(timed_out)?;
+            }
+            Route::Remote(owner) => owner,
+        };
+        let problem =
+            match within(clock, time_left(), pin!(forward(owner.clone()))).await.ok_or_else(timed_out)?? {
+                Forwarded::Response(response) => return Ok(response),
+                Forwarded::NotOwner => "does not serve it",
+                Forwarded::ConnectFailed => "cannot be reached",
+            };
+        let pause = environment.jitter(BACKOFF.delay(failures));
+        // An attempt in the last moment would turn this certain outcome into an unknown one.
+        if time_left() <= pause + BACKOFF.max_backoff {
+            let message =
+                format!("the key belongs to the node {:?}, which {problem}; retry later", owner.name());
+            return Err(Error::new(ErrorKind::Unavailable, message).into());
+        }
+        unless_revoked(caller, clock.sleep(pause)).await?;
+        failures = failures.saturating_add(1);
+    }
+}
+
+/// Awaits `wait`. Fails if that is not ready when the shard `caller` is revoked.
+async fn unless_revoked<S, T>(caller: Option<&LocalShard<S>>, wait: impl Future<Output = T>) -> Result<T> {
+    let Some(caller) = caller else { return Ok(wait.await) };
+    tokio::select! {
+        biased;
+        output = wait => Ok(output),
+        () = caller.revoked() => {
+            let message = format!("shard {} is handed over, and its call has not started; retry", caller.id);
+            Err(Error::new(ErrorKind::Unavailable, message))
         }
     }
 }

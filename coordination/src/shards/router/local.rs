@@ -2,10 +2,15 @@
 
 use std::{fmt, sync::Arc};
 
-use leasehold_core::{IntoKey, Result};
+use futures_util::{FutureExt, TryFutureExt};
+use leasehold_core::{BoxFuture, IntoKey, Key, Result};
 use tokio::sync::watch;
 
-use crate::{Cell, FencedStore, Token, shards::shard::ShardId};
+use super::table::Route;
+use crate::{Cell, FencedStore, Token, Wait, shards::shard::ShardId};
+
+/// Calls [`ShardRouter::route`](super::ShardRouter::route), without keeping the router alive.
+pub(super) type WeakRouter<S> = Arc<dyn Fn(&str, Wait) -> BoxFuture<'static, Result<Route<S>>> + Send + Sync>;
 
 /// A shard that this node owns, with the state `S` of this ownership.
 ///
@@ -17,6 +22,7 @@ pub struct LocalShard<S = ()> {
     pub(super) state: Arc<S>,
     /// The router waits until all receivers are dropped.
     pub(super) revoked: watch::Receiver<bool>,
+    pub(super) router: WeakRouter<S>,
 }
 
 impl<S> LocalShard<S> {
@@ -55,6 +61,11 @@ impl<S> LocalShard<S> {
         self.store.cell(name)
     }
 
+    /// Returns a cell in `namespace`, or in the store itself if that is empty.
+    pub(super) fn cell_in<T>(&self, namespace: &str, name: &Key) -> Result<Cell<T>> {
+        if namespace.is_empty() { self.store.cell(name) } else { self.store.namespace(namespace)?.cell(name) }
+    }
+
     /// Returns whether this node owns the shard at this moment; see
     /// [`ShardGuard::is_valid`](crate::shards::ShardGuard::is_valid).
     pub fn is_valid(&self) -> bool {
@@ -71,10 +82,27 @@ impl<S> LocalShard<S> {
     }
 }
 
+impl<S: 'static> LocalShard<S> {
+    pub(super) fn without_state(self) -> LocalShard {
+        let Self { id, store, revoked, router, .. } = self;
+        LocalShard { id, store, state: Arc::new(()), revoked, router: without_state(router) }
+    }
+}
+
+/// Returns the same router for shards without a state.
+pub(super) fn without_state<S: 'static>(router: WeakRouter<S>) -> WeakRouter<()> {
+    let convert = |route| match route {
+        Route::Local(shard) => Route::Local(LocalShard::without_state(shard)),
+        Route::Remote(owner) => Route::Remote(owner),
+    };
+    Arc::new(move |key, wait| router(key, wait).map_ok(convert).boxed())
+}
+
 impl<S> Clone for LocalShard<S> {
     fn clone(&self) -> Self {
-        let Self { id, store, state, revoked } = self;
-        Self { id: *id, store: store.clone(), state: state.clone(), revoked: revoked.clone() }
+        let Self { id, store, state, revoked, router } = self;
+        let (revoked, router) = (revoked.clone(), router.clone());
+        Self { id: *id, store: store.clone(), state: state.clone(), revoked, router }
     }
 }
 

@@ -9,13 +9,14 @@ use tracing::warn;
 use super::{
     hooks::{Hooks, Limits},
     load_queue::LoadQueue,
-    local::LocalShard,
+    local::{LocalShard, WeakRouter, without_state},
     table::{Slot, Table},
 };
 use crate::{
     FencedStore,
     call::within,
-    fenced::{CellCache, ReadLimit, VersionCache},
+    fenced::{CellCache, VersionCache, alarm::Alarm},
+    request_limit::RequestLimit,
     shards::{
         guard::{ShardGuard, lease_name},
         shard::ShardId,
@@ -35,8 +36,9 @@ pub(super) struct Service<S> {
     pub(super) cells: Arc<CellCache>,
     /// The number of shards, and the former ones.
     pub(super) counts: (u32, Arc<[u32]>),
-    /// Limits the reads of all loads.
-    pub(super) read_limit: ReadLimit,
+    pub(super) limit: RequestLimit,
+    pub(super) alarms: Arc<[Arc<Alarm>]>,
+    pub(super) router: WeakRouter<S>,
     pub(super) hooks: Hooks<S>,
     pub(super) limits: Limits,
     pub(super) loads: Arc<LoadQueue>,
@@ -44,17 +46,43 @@ pub(super) struct Service<S> {
     pub(super) stuck_shards: Gauge,
 }
 
-impl<S> Service<S> {
+impl<S: Send + Sync + 'static> Service<S> {
     /// Accepts requests for a shard until it is revoked or lost, and then releases it.
     pub(super) async fn serve(&self, mut guard: ShardGuard) {
         let (id, revoke, (count, former)) = (guard.shard(), watch::Sender::new(false), self.counts.clone());
-        guard.share_cells(self.cells.clone());
-        let store = guard.fenced(self.store.clone()).with_cache(self.versions.clone());
+        guard.share(self.cells.clone(), &self.limit);
+        let store = guard
+            .fenced(self.store.clone())
+            .with_cache(self.versions.clone())
+            .with_alarms(self.alarms.clone());
         let store = store.with_placement(move |name| former_leases(name, id, count, &former));
         Ownership { service: self, guard: &guard, id, store, revoke }.run().await;
         if let Err(error) = guard.release().await {
             tracing::debug!(shard = id.get(), %error, "the shard is free after its time to live");
         }
+    }
+
+    /// Runs `task` in the caller's runtime, until it ends or the router is dropped.
+    pub(super) fn spawn<F>(self: &Arc<Self>, task: impl FnOnce(Arc<Self>) -> F)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let (service, task) = (self.clone(), task(self.clone()));
+        let task = Box::pin(async move {
+            tokio::select! {
+                biased;
+                () = service.table.closed() => {}
+                () = task => {}
+            }
+        });
+        // The simulation runs the tasks of its machines itself.
+        #[cfg(test)]
+        let Some(task) = crate::testing::simulation::adopt_user_task(task) else { return };
+        tokio::spawn(task);
+    }
+
+    pub(super) fn clock(&self) -> &dyn Clock {
+        &*self.store.environment().clock
     }
 }
 
@@ -79,13 +107,14 @@ struct Ownership<'a, S> {
     revoke: watch::Sender<bool>,
 }
 
-impl<S> Ownership<'_, S> {
+impl<S: Send + Sync + 'static> Ownership<'_, S> {
     /// Returns when the shard may be released.
     async fn run(&self) {
         let mut loaded = None;
         let accept_requests = async {
             let state = loaded.insert(self.load().await);
-            self.publish(Slot::Ready(self.local(state.clone())));
+            self.publish(Slot::Ready(self.local(state.clone(), self.service.router.clone())));
+            self.service.alarms.iter().for_each(|alarm| alarm.outdated.notify_one());
             pending().await
         };
         tokio::select! {
@@ -126,12 +155,8 @@ impl<S> Ownership<'_, S> {
 
     /// Calls the load of the program. Drops `permit` when the load ends, or has become slow.
     async fn attempt(&self, permit: impl Sized) -> Result<S> {
-        let Service { hooks, limits, read_limit, .. } = self.service;
-        // The state can keep the store, whose limit ends with this call.
-        let read_limit = Arc::new(read_limit.clone());
-        let shard =
-            LocalShard { store: self.store.clone().with_read_limit(&read_limit), ..self.local(Arc::new(())) };
-        let mut load = pin!(hooks.load.call(shard));
+        let Service { hooks, limits, router, .. } = self.service;
+        let mut load = pin!(hooks.load.call(self.local(Arc::new(()), without_state(router.clone())), ()));
         if let Some(result) = within(self.clock(), limits.slow_load, &mut load).await {
             return result;
         }
@@ -142,7 +167,7 @@ impl<S> Ownership<'_, S> {
 
     /// Waits for the running requests, and lets the program save `state`.
     async fn hand_over(&self, state: Arc<S>) {
-        let Service { hooks, limits, .. } = self.service;
+        let Service { hooks, limits, router, .. } = self.service;
         let shard = self.id.get();
         let drain = pin!(async {
             tokio::select! {
@@ -156,7 +181,13 @@ impl<S> Ownership<'_, S> {
             warn!(shard, "the handover continues although the program still holds a LocalShard");
         }
         let Some(save) = &hooks.save else { return };
-        match within(self.clock(), limits.save_timeout, pin!(save.call(self.local(state)))).await {
+        match within(
+            self.clock(),
+            limits.save_timeout,
+            pin!(save.call(self.local(state, router.clone()), ())),
+        )
+        .await
+        {
             Some(Ok(())) => {}
             Some(Err(error)) => warn!(shard, %error, "the shard is released although it was not saved"),
             None => warn!(shard, "the shard is released although its save has not ended in time"),
@@ -177,8 +208,8 @@ impl<S> Ownership<'_, S> {
         }
     }
 
-    fn local<T>(&self, state: Arc<T>) -> LocalShard<T> {
-        LocalShard { id: self.id, store: self.store.clone(), state, revoked: self.revoke.subscribe() }
+    fn local<T>(&self, state: Arc<T>, router: WeakRouter<T>) -> LocalShard<T> {
+        LocalShard { id: self.id, store: self.store.clone(), state, revoked: self.revoke.subscribe(), router }
     }
 
     fn publish(&self, slot: Slot<S>) {
@@ -189,7 +220,7 @@ impl<S> Ownership<'_, S> {
     }
 
     fn clock(&self) -> &dyn Clock {
-        &*self.service.store.environment().clock
+        self.service.clock()
     }
 }
 

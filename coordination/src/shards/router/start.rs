@@ -1,23 +1,37 @@
 //! The request that starts a router, with the functions of the program and the limits.
 
-use std::{fmt, future::IntoFuture, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    future::IntoFuture,
+    sync::{Arc, Weak},
+    time::{Duration, SystemTime},
+};
 
 use futures_util::future::BoxFuture;
-use leasehold_core::{Result, Store, metric};
+use leasehold_core::{Key, Result, Store, metric};
+use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
 use super::{
-    ShardRouter,
+    Inner, ShardRouter,
+    alarms::Runner,
+    has_left,
     hooks::{Hook, Hooks, Limits},
     load_queue::LoadQueue,
-    local::LocalShard,
+    local::{LocalShard, WeakRouter},
     ownership::Service,
     status::StatusGauges,
     table::Table,
     task::{self, Leave},
 };
 use crate::{
-    fenced::{CellCache, ReadLimit, VersionCache},
+    Cell,
+    fenced::{
+        CellCache, VersionCache,
+        alarm::{Alarm, due_of},
+    },
+    request_limit::RequestLimit,
     shards::coordinator::ShardCoordinator,
 };
 
@@ -47,13 +61,15 @@ pub struct StartShardRouter<S = ()> {
     coordinator: Arc<dyn ShardCoordinator>,
     store: Store,
     hooks: Hooks<S>,
+    /// By their namespaces.
+    alarms: BTreeMap<String, (Alarm, Hook<S, (), Key>)>,
     limits: Limits,
 }
 
 impl StartShardRouter {
     pub(super) fn new(coordinator: Arc<dyn ShardCoordinator>, store: Store) -> Self {
-        let hooks = Hooks { load: Hook::new(async |_| Ok(())), save: None };
-        Self { coordinator, store, hooks, limits: Limits::default() }
+        let hooks = Hooks { load: Hook::new(async |_, ()| Ok(())), save: None };
+        Self { coordinator, store, hooks, alarms: BTreeMap::new(), limits: Limits::default() }
     }
 
     /// Calls `load` when this node has gained a shard. Its result is the [state](LocalShard::state)
@@ -65,14 +81,19 @@ impl StartShardRouter {
     ///
     /// The state can keep a clone of [`LocalShard::store`]. It must not keep the shard itself,
     /// which would delay each handover like a request that never ends.
-    pub fn load<S, F>(self, load: impl Fn(LocalShard) -> F + Send + Sync + 'static) -> StartShardRouter<S>
+    pub fn load<S: 'static, F>(
+        self,
+        load: impl Fn(LocalShard) -> F + Send + Sync + 'static,
+    ) -> StartShardRouter<S>
     where
         F: Future<Output = Result<S>> + Send + 'static,
     {
-        let Self { coordinator, store, hooks, limits } = self;
+        let Self { coordinator, store, hooks, alarms, limits } = self;
         let save = hooks.save.map(Hook::ignoring_state);
-        let hooks = Hooks { load: Hook::new(load), save };
-        StartShardRouter { coordinator, store, hooks, limits }
+        let hooks = Hooks { load: Hook::new(move |shard, ()| load(shard)), save };
+        let alarms =
+            alarms.into_iter().map(|(name, (alarm, handler))| (name, (alarm, handler.ignoring_state())));
+        StartShardRouter { coordinator, store, hooks, alarms: alarms.collect(), limits }
     }
 }
 
@@ -86,7 +107,93 @@ impl<S> StartShardRouter<S> {
     where
         F: Future<Output = Result<()>> + Send + 'static,
     {
-        self.hooks.save = Some(Hook::new(save));
+        self.hooks.save = Some(Hook::new(move |shard, ()| save(shard)));
+        self
+    }
+
+    /// Calls `handler` for each cell in `namespace` that is due, also after a crash.
+    ///
+    /// `due` returns the time of a value, or `None` if nothing is due. All keys in the namespace
+    /// must be cells of the type `T`, from `shard.store().namespace(namespace)`. An empty namespace
+    /// stands for the cells of [`LocalShard::cell`]. A second alarm of a namespace replaces the
+    /// first.
+    ///
+    /// # Guarantees
+    /// - While a stored cell is due on the wall clock of its owner, that node calls the handler. It
+    ///   repeats that, with pauses of up to a minute, until the handler has updated the cell.
+    /// - A handler runs at least once, and not beside another one for its cell in the same
+    ///   ownership. It is cancelled 2 s after its shard is revoked, and at the
+    ///   [timeout](Self::alarm_timeout).
+    /// - A value that no cell with this alarm has written is found by a daily sweep. That concerns
+    ///   a restore, an older release and a plain fenced put.
+    ///
+    /// # Panics
+    /// Panics if `namespace` is neither empty nor a valid [namespace](Store::namespace).
+    ///
+    /// # Cost
+    /// An update that sets a due time first puts a small key, the *hint*, which is deleted after
+    /// that time. While the cell stays in memory, an unchanged or later time costs nothing. Each
+    /// node lists the hints of the next hour every ten minutes, and keeps up to 100,000 in memory.
+    /// The sweep lists the namespace, and reads the cells that have changed.
+    ///
+    /// # Examples
+    /// ```
+    /// # use std::time::SystemTime;
+    /// # use leasehold_coordination::{Cell, Node, shards::{LeaderCoordinator, ShardRouter}};
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold_core::Result<()> {
+    /// # let store = leasehold_core::Store::new(leasehold_memory::Memory::new());
+    /// # let shards = LeaderCoordinator::join(store.clone(), Node::new("node-1")?, 4).await?;
+    /// #[derive(Default, serde::Serialize, serde::Deserialize)]
+    /// struct Cart {
+    ///     expires: Option<SystemTime>,
+    /// }
+    ///
+    /// let is_expired = |cart: &Cart| cart.expires.is_some_and(|time| time <= SystemTime::now());
+    /// let router = ShardRouter::start(shards, store)
+    ///     .alarm("carts", |cart: &Cart| cart.expires, move |_, cart| async move {
+    ///         cart.erase_if(is_expired).await.map(drop)
+    ///     })
+    ///     .await;
+    /// # router.shutdown().await }
+    /// ```
+    pub fn alarm<T, F>(
+        mut self,
+        namespace: &str,
+        due: impl Fn(&T) -> Option<SystemTime> + Send + Sync + 'static,
+        handler: impl Fn(LocalShard<S>, Cell<T>) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        T: DeserializeOwned + Default + 'static,
+        F: Future<Output = Result<()>> + Send + 'static,
+    {
+        let alarm = Alarm::new(&self.store, namespace, due_of(due), self.limits.periods);
+        let (alarm, name) = (alarm.expect("the namespace of an alarm must be valid"), namespace.to_owned());
+        let handler = Hook::new(move |shard: LocalShard<S>, cell| {
+            let handled = shard.cell_in(&name, &cell).map(|cell| handler(shard, cell));
+            async { handled?.await }
+        });
+        self.alarms.insert(namespace.to_owned(), (alarm, handler));
+        self
+    }
+
+    /// Limits the handlers of each alarm that run at a time, to at least 1. The default is 64.
+    ///
+    /// Those that have failed before get at most half of that, so that they delay no other.
+    pub fn max_alarms(mut self, max_alarms: usize) -> Self {
+        self.limits.max_alarms = max_alarms.max(1);
+        self
+    }
+
+    /// Sets the time after which the handler of an alarm is cancelled. The default is 60 s.
+    pub fn alarm_timeout(mut self, timeout: Duration) -> Self {
+        self.limits.alarm_timeout = timeout;
+        self
+    }
+
+    /// Sets the periods of the alarms that are added afterwards.
+    #[cfg(test)]
+    pub(crate) fn periods(mut self, periods: crate::fenced::alarm::Periods) -> Self {
+        self.limits.periods = periods;
         self
     }
 
@@ -102,9 +209,8 @@ impl<S> StartShardRouter<S> {
 
     /// Limits the loads that run at a time, to at least 1. The default is 16.
     ///
-    /// Shards with waiting requests are loaded first. Together, the loads send `max_loads` reads
-    /// at a time through their fenced stores, and up to 16 times as many while the store responds
-    /// within a second. More would delay the renewals on a small server, until all shards expire.
+    /// Shards with waiting requests are loaded first. The number is also the lowest
+    /// [limit](crate::FencedStore#bursts) of the router's reads, and of its writes.
     pub fn max_loads(mut self, max_loads: usize) -> Self {
         self.limits.max_loads = max_loads;
         self
@@ -146,25 +252,37 @@ impl<S: Send + Sync + 'static> IntoFuture for StartShardRouter<S> {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let Self { coordinator, store, hooks, limits } = self;
+            let Self { coordinator, store, hooks, alarms, limits } = self;
             let (sender, table) = watch::channel(Table::new());
-            let loads = Arc::new(LoadQueue::new(limits.max_loads));
+            let runners =
+                alarms.into_iter().map(|(name, (alarm, handler))| Runner::new(alarm, name, handler));
+            let runners = Vec::from_iter(runners);
+            let router = Arc::new(Inner {
+                coordinator: coordinator.clone(),
+                store: store.clone(),
+                table,
+                loads: Arc::new(LoadQueue::new(limits.max_loads)),
+                leave: Leave::new(coordinator.clone()),
+                alarms: runners.iter().map(|runner| runner.alarm.clone()).collect(),
+                limit: RequestLimit::new(limits.max_loads),
+            });
             let (node, name) = (coordinator.node().name().to_owned(), store.to_string());
             let service = Service {
-                store: store.clone(),
+                store,
                 versions: VersionCache::default(),
                 cells: CellCache::new(limits.max_cell_bytes),
                 counts: (coordinator.count(), coordinator.former_counts().into()),
-                read_limit: ReadLimit::new(limits.max_loads),
+                limit: router.limit.clone(),
+                alarms: router.alarms.clone(),
+                router: weak_router(Arc::downgrade(&router)),
                 hooks,
                 limits,
-                loads: loads.clone(),
+                loads: router.loads.clone(),
                 table: sender,
                 stuck_shards: metric!(Gauge, "leasehold_shards_stuck", "node" => node.clone(), "store" => name.clone()),
             };
-            let leave = Leave::new(coordinator.clone());
-            task::start(coordinator.clone(), service, leave.clone(), StatusGauges::new(&node, &name));
-            ShardRouter { coordinator, store, table, loads, leave }
+            task::start(coordinator, service, router.leave.clone(), runners, StatusGauges::new(&node, &name));
+            ShardRouter(router)
         })
     }
 }
@@ -173,4 +291,11 @@ impl<S> fmt::Debug for StartShardRouter<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "StartShardRouter({:?})", self.coordinator)
     }
+}
+
+fn weak_router<S: Send + Sync + 'static>(router: Weak<Inner<S>>) -> WeakRouter<S> {
+    Arc::new(move |key, wait| {
+        let (router, key) = (router.upgrade(), key.to_owned());
+        Box::pin(async move { ShardRouter(router.ok_or_else(has_left)?).route(key, wait).await })
+    })
 }

@@ -11,6 +11,7 @@ use crate::shards::{
 };
 
 /// The place to which a request for a key belongs.
+#[allow(clippy::large_enum_variant, reason = "a box would cost each request an allocation")]
 pub enum Route<S = ()> {
     /// This node owns the shard. Keep the value until the request has ended.
     Local(LocalShard<S>),

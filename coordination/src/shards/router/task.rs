@@ -8,12 +8,13 @@ use std::{
 
 use futures_util::{
     FutureExt, StreamExt,
-    future::{BoxFuture, Shared},
+    future::{BoxFuture, Shared, join_all},
 };
 use leasehold_core::Result;
 use tokio::sync::{oneshot, watch};
 
 use super::{
+    alarms::Runner,
     ownership::Service,
     status::{RouterStatus, StatusGauges},
     table::Table,
@@ -47,9 +48,10 @@ pub(super) fn start<S: Send + Sync + 'static>(
     coordinator: Arc<dyn ShardCoordinator>,
     service: Service<S>,
     leave: Leave,
+    alarms: Vec<Arc<Runner<S>>>,
     gauges: StatusGauges,
 ) {
-    spawn(&Arc::new(service), async move |service| {
+    Arc::new(service).spawn(async move |service| {
         let follow_routes = async {
             let mut routes = coordinator.routes();
             while let Some(mut remote) = routes.next().await {
@@ -63,13 +65,18 @@ pub(super) fn start<S: Send + Sync + 'static>(
             let _ = leave.result.clone().await;
             pending().await
         };
-        let status = || RouterStatus::of(&service.table.borrow(), coordinator.count());
+        let run_alarms = async {
+            join_all(alarms.into_iter().map(|alarm| alarm.run(&service))).await;
+            pending().await
+        };
+        let status = || RouterStatus::of(&service.table.borrow(), &*coordinator, &service.alarms);
         tokio::select! {
             biased;
             () = serve_all(&service, &*coordinator) => {}
             () = continue_leave => {}
             () = follow_routes => {}
-            () = gauges.follow(&*service.store.environment().clock, status) => {}
+            () = gauges.follow(service.clock(), status) => {}
+            () = run_alarms => {}
         }
         if *leave.has_started.borrow() {
             let _ = leave.result.await;
@@ -86,7 +93,7 @@ async fn serve_all<S: Send + Sync + 'static>(service: &Arc<Service<S>>, coordina
             ShardEvent::Assigned(guard) => {
                 let (end, ended) = oneshot::channel();
                 let previous = last_tasks.insert(guard.shard(), ended);
-                spawn(service, async move |service| {
+                service.spawn(async move |service| {
                     // An expired shard can be assigned again while its save runs.
                     if let Some(previous) = previous {
                         let _ = previous.await;
@@ -102,24 +109,4 @@ async fn serve_all<S: Send + Sync + 'static>(service: &Arc<Service<S>>, coordina
     for ended in last_tasks.into_values() {
         let _ = ended.await;
     }
-}
-
-/// Runs `task` in the caller's runtime, until it ends or the router is dropped.
-fn spawn<S, F>(service: &Arc<Service<S>>, task: impl FnOnce(Arc<Service<S>>) -> F)
-where
-    S: Send + Sync + 'static,
-    F: Future<Output = ()> + Send + 'static,
-{
-    let (service, task) = (service.clone(), task(service.clone()));
-    let task = Box::pin(async move {
-        tokio::select! {
-            biased;
-            () = service.table.closed() => {}
-            () = task => {}
-        }
-    });
-    // The simulation runs the tasks of its machines itself.
-    #[cfg(test)]
-    let Some(task) = crate::testing::simulation::adopt_user_task(task) else { return };
-    tokio::spawn(task);
 }

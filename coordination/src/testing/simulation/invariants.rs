@@ -255,7 +255,10 @@ impl Invariants {
             self.deleted_sessions.insert(key.to_owned());
             return Ok(());
         }
-        if key.contains("/.preflight/") || DELETABLE.iter().any(|prefix| key.starts_with(prefix)) {
+        if key.contains("/.preflight/")
+            || key.starts_with(CELLS)
+            || DELETABLE.iter().any(|prefix| key.starts_with(prefix))
+        {
             return Ok(());
         }
         Err("C4: a record with a fencing token was deleted".into())
@@ -271,7 +274,7 @@ impl Invariants {
         if key.contains("/.preflight/") || key.starts_with(HEARTBEATS) || key == SIGNAL {
             return Ok(());
         }
-        if *precondition == Precondition::None {
+        if *precondition == Precondition::None && !key.contains("/_cluster/alarms/") {
             return Err("L3: a record was written without a precondition".into());
         }
         if key.starts_with(CELLS) {

@@ -328,6 +328,7 @@ impl Simulation {
                     is_unacknowledged,
                 });
                 self.check_write(machine, &key, Some(&bytes), &precondition);
+                self.check_hints();
                 self.notify_subscribers(&key);
                 Ok(NetworkResponse::Put(version))
             }
@@ -340,6 +341,7 @@ impl Simulation {
                 if existed {
                     self.note(format!("m{machine} deleted {key}"));
                     self.check_write(machine, &key, None, &precondition);
+                    self.check_hints();
                     self.notify_subscribers(&key);
                 }
                 Ok(NetworkResponse::Delete)
