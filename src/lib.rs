@@ -228,6 +228,10 @@ mod documents {
     #[doc = include_str!("../docs/object-store.md")]
     struct ObjectStore;
 
+    #[cfg(feature = "log")]
+    #[doc = include_str!("../docs/cells.md")]
+    struct Cells;
+
     #[doc = include_str!("../docs/shards.md")]
     struct Shards;
 

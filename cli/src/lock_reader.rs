@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use futures_util::{Stream, StreamExt, TryStreamExt};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use leasehold::{
-    Clock, ErrorKind, ProcessStatus, Store, SystemClock,
+    Clock, Error, ErrorKind, ProcessStatus, Store, SystemClock,
     coordination::{
         LeaseState, LeaseView, Leases, Locks, Node,
         locks::{LockView, Participant, SessionView},
+        records,
     },
 };
 use leasehold_operations::node_name;
@@ -19,7 +20,7 @@ use crate::{
     unreadable::UnreadableRecords,
 };
 
-const MAX_CONCURRENT_READS: usize = 16;
+const MAX_CONCURRENT_READS: usize = 64;
 
 /// Reads locks and leases without acquiring them.
 pub(crate) struct LockReader {
@@ -37,25 +38,36 @@ impl LockReader {
     }
 
     /// Returns the locks that are held, or also the free ones, in byte order of their names.
+    /// Those in tables follow.
     pub(crate) fn list(
         &self,
         include_free: bool,
         unreadable: &UnreadableRecords,
     ) -> impl Stream<Item = leasehold::Result<LockInfo>> + Unpin {
         let reads =
-            self.locks.names().map(move |name| async move { unreadable.skip(self.read(&name?).await) });
+            self.locks.names().map(move |name| async move { unreadable.skip(self.read(None, &name?).await) });
         let is_listed = move |lock: &LockInfo| include_free || !lock.is_free();
         let locks = reads
             .buffered(MAX_CONCURRENT_READS)
             .try_filter_map(move |lock| async move { Ok(lock.filter(is_listed)) });
-        Box::pin(locks)
+        let read = move |record: leasehold::Result<String>| async move {
+            let locks = unreadable.skip(records::read_table_record(&self.locks, &record?).await.map(Some))?;
+            Ok::<_, Error>(stream::iter(locks.into_iter().flatten()).map(LockInfo::Lock).map(Ok::<_, Error>))
+        };
+        let in_tables = records::table_records(&self.locks).map(read).buffered(MAX_CONCURRENT_READS);
+        Box::pin(locks.chain(in_tables.try_flatten()))
     }
 
     /// Returns the lock or lease `name`, or `None` if there is no record of it.
-    pub(crate) async fn read(&self, name: &str) -> leasehold::Result<Option<LockInfo>> {
-        let lock_error = match self.locks.observe(name).await {
+    pub(crate) async fn read(&self, table: Option<&str>, name: &str) -> leasehold::Result<Option<LockInfo>> {
+        let lock_error = match in_table(&self.locks, table).observe(name).await {
             Ok(view) => return Ok(view.map(LockInfo::Lock)),
-            Err(error) if matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::InvalidInput) => error,
+            Err(error)
+                if table.is_none()
+                    && matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::InvalidInput) =>
+            {
+                error
+            }
             Err(error) => return Err(error),
         };
         match self.leases.observe(name).await {
@@ -76,6 +88,16 @@ impl LockReader {
         }
         Ok(sessions)
     }
+}
+
+/// Returns the client for the option `--table`.
+pub(crate) fn in_table(locks: &Locks, table: Option<&str>) -> Locks {
+    table.map_or_else(|| locks.clone(), |table| locks.table(table))
+}
+
+/// Returns the name of a lock, with its table.
+fn full_name(view: &LockView) -> String {
+    view.table.as_ref().map_or_else(|| view.name.clone(), |table| format!("{} (table {table})", view.name))
 }
 
 /// Returns the time since the lock was granted, such as `for 3m`.
@@ -135,7 +157,7 @@ impl LockInfo {
                     names.join(", ")
                 };
                 let (holders, waiting) = (names(&view.holders), names(&view.queue));
-                [view.name.clone(), self.kind(), view.token.to_string(), holders, waiting]
+                [full_name(view), self.kind(), view.token.to_string(), holders, waiting]
             }
             Self::Lease(view) => {
                 let holder = if self.is_free() { "" } else { view.holder.name() };
@@ -149,7 +171,7 @@ impl LockInfo {
     pub(crate) fn details(&self, sessions: &[Option<SessionView>]) -> String {
         let mut lines = vec![match self {
             Self::Lock(view) => {
-                format!("{}: {}, last token {}", escape_control(&view.name), self.kind(), view.token)
+                format!("{}: {}, last token {}", escape_control(&full_name(view)), self.kind(), view.token)
             }
             Self::Lease(view) => {
                 format!("{}: lease, {}, last token {}", escape_control(&view.name), view.state, view.token)
@@ -213,6 +235,7 @@ impl LockInfo {
         match self {
             Self::Lock(view) => json!({
                 "name": view.name,
+                "table": view.table,
                 "kind": if view.permits.is_some() { "semaphore" } else { "lock" },
                 "permits": view.permits,
                 "token": view.token.get(),
@@ -229,6 +252,7 @@ impl LockInfo {
                 let holders = if self.is_free() { vec![] } else { vec![holder] };
                 json!({
                     "name": view.name,
+                    "table": null,
                     "kind": "lease",
                     "permits": null,
                     "token": view.token.get(),

@@ -2,24 +2,28 @@
 //!
 //! Locks, barriers, latches, counters and ID ranges are such state machines. A state type has pure
 //! transitions. This module reads the record, applies a transition, and writes the result.
-//! `untyped` contains the code that does not depend on the state type.
+//! `untyped` contains the code that does not depend on the state type, and `changes` its loop.
 
+mod changes;
 mod untyped;
 
 use std::{
     marker::PhantomData,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
     time::SystemTime,
 };
 
+pub(crate) use changes::ChangeOptions;
+use changes::Decide;
 use leasehold_core::{Error, ErrorKind, Key, Result, Store};
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
-use untyped::{AnyState, CachedRecord, NewState, UntypedRecord, corrupt};
+use tokio::sync::watch;
+use untyped::{AnyState, CachedRecord, UntypedRecord, corrupt};
+
+/// Notifies its owner of each read and write of a record by this process.
+pub(crate) type Changes = watch::Receiver<Option<CachedRecord>>;
 
 /// The state in a record. The default is the state of a record that does not exist.
 pub(crate) trait State:
@@ -43,23 +47,41 @@ pub(crate) enum Transition<R> {
     Write(R),
 }
 
-/// A record with a state of type `S`, and a cache of its last known content.
+impl<R> Transition<R> {
+    /// Returns `Write` if `has_changed`, and otherwise the same.
+    pub(crate) fn or_write(self, has_changed: bool) -> Self {
+        match self {
+            Self::Keep(output) if has_changed => Self::Write(output),
+            same => same,
+        }
+    }
+}
+
+/// A record with a state of type `S`, and a cache of its last known content. Clones share it.
+#[derive(Clone)]
 pub(crate) struct CasRecord<S> {
-    record: UntypedRecord,
+    record: Arc<UntypedRecord>,
     state: PhantomData<fn() -> S>,
 }
 
 impl<S: State> CasRecord<S> {
     pub(crate) fn new(store: Store, key: Key) -> Self {
-        let record = UntypedRecord {
-            store,
-            key,
-            kind: S::KIND,
-            decode: decode::<S>,
-            cache: Mutex::new(None),
-            was_absent: AtomicBool::new(false),
-        };
-        Self { record, state: PhantomData }
+        let record = UntypedRecord::new(store, key, S::KIND, decode::<S>, encode::<S>);
+        Self { record: Arc::new(record), state: PhantomData }
+    }
+
+    /// Returns whether the record has another handle.
+    pub(crate) fn is_shared(&self) -> bool {
+        Arc::strong_count(&self.record) > 1
+    }
+
+    /// Returns the state of the last read or write.
+    pub(crate) fn known(&self) -> Option<Arc<S>> {
+        self.record.cache.borrow().as_ref()?.state.clone().downcast().ok()
+    }
+
+    pub(crate) fn changes(&self) -> Changes {
+        self.record.cache.subscribe()
     }
 
     pub(crate) fn key(&self) -> &Key {
@@ -73,7 +95,7 @@ impl<S: State> CasRecord<S> {
     /// # Cost
     /// One read, without content if the record has not changed.
     pub(crate) async fn read(&self) -> Result<S> {
-        Ok(state_of(self.record.read().await?.as_ref()))
+        Ok(state_of(self.record.read().await?.as_ref().map(|record| &record.state)))
     }
 
     /// Reads like [`read`](Self::read), for a change that follows. That change needs no read of its
@@ -81,7 +103,7 @@ impl<S: State> CasRecord<S> {
     pub(crate) async fn prefetch(&self) -> Result<S> {
         let record = self.record.read().await?;
         self.record.was_absent.store(record.is_none(), Ordering::Relaxed);
-        Ok(state_of(record.as_ref()))
+        Ok(state_of(record.as_ref().map(|record| &record.state)))
     }
 
     /// Applies `transition` to the state and writes the result. Starts over if another process has
@@ -100,28 +122,46 @@ impl<S: State> CasRecord<S> {
     /// One conditional put if the cached state is current and changes, otherwise one more read.
     pub(crate) async fn change<R: Send>(
         &self,
-        mut transition: impl FnMut(&mut S) -> Result<Transition<R>> + Send,
+        transition: impl FnMut(&mut S) -> Result<Transition<R>> + Send,
     ) -> Result<R> {
-        let mut result = None;
-        let mut decide = |cached: Option<&CachedRecord>| {
-            let mut state: S = state_of(cached);
-            state.set_time(Some(self.record.store.environment().clock.wall()));
+        let (decide, output) = self.decide(transition);
+        self.record.change(decide).await.map(|()| output())
+    }
+
+    /// Works like [`change`](Self::change), but shares its requests with the concurrent calls.
+    ///
+    /// They run in a task, so a caller that is cancelled or not polled delays no other. The error
+    /// of a put reaches only the calls that have changed the state.
+    pub(crate) async fn change_together<R: Send + 'static>(
+        &self,
+        options: ChangeOptions,
+        transition: impl FnMut(&mut S) -> Result<Transition<R>> + Send + 'static,
+    ) -> Result<R> {
+        let (decide, output) = self.decide(transition);
+        self.record.change_together(decide, options).await.map(|()| output())
+    }
+
+    /// Returns `transition` without its types, and a function that returns its last output.
+    fn decide<'a, R: Send + 'a>(
+        &self,
+        mut transition: impl FnMut(&mut S) -> Result<Transition<R>> + Send + 'a,
+    ) -> (Decide<'a>, impl FnOnce() -> R + Send + 'a) {
+        let (clock, last) = (self.record.store.environment().clock.clone(), Arc::new(Mutex::new(None)));
+        let result = last.clone();
+        let decide = move |state: Option<&AnyState>| {
+            let mut state: S = state_of(state);
+            state.set_time(Some(clock.wall()));
             let (output, writes) = match transition(&mut state)? {
                 Transition::Keep(output) => (output, false),
                 Transition::Write(output) => (output, true),
             };
-            result = Some(output);
-            if !writes {
-                return Ok(None);
-            }
+            *last.lock() = Some(output);
             state.set_time(None);
-            let json = serde_json::to_string(&state).map_err(|source| {
-                Error::new(ErrorKind::Unexpected, "the record cannot be written as JSON").with_source(source)
-            })?;
-            Ok(Some(NewState { json, state: Arc::new(state) }))
+            Ok(writes.then(|| Arc::new(state) as AnyState))
         };
-        self.record.change(&mut decide).await?;
-        Ok(result.expect("a successful change has called the transition"))
+        (Box::new(decide), move || {
+            result.lock().take().expect("a successful change has called the transition")
+        })
     }
 
     /// Adds the kind of record, its key and its store to an error.
@@ -142,10 +182,17 @@ pub(crate) fn assert_stored_as<S: State + PartialEq + std::fmt::Debug>(state: &S
     assert_eq!(read.downcast_ref::<S>(), Some(state));
 }
 
-fn state_of<S: State>(cached: Option<&CachedRecord>) -> S {
-    cached.map_or_else(S::default, |cached| {
-        let state = cached.state.downcast_ref::<S>();
-        state.expect("a record only decodes states of its own type").clone()
+fn state_of<S: State>(state: Option<&AnyState>) -> S {
+    state.map_or_else(S::default, |state| downcast::<S>(state).clone())
+}
+
+fn downcast<S: State>(state: &AnyState) -> &S {
+    state.downcast_ref().expect("a record only has states of its own type")
+}
+
+fn encode<S: State>(state: &AnyState) -> Result<String> {
+    serde_json::to_string(downcast::<S>(state)).map_err(|source| {
+        Error::new(ErrorKind::Unexpected, "the record cannot be written as JSON").with_source(source)
     })
 }
 

@@ -1,13 +1,13 @@
 //! A countdown latch: it opens permanently when its count reaches zero.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, time::Duration};
 
 use leasehold_core::{Error, Key, Result, Store};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     Wait,
-    cas_record::{CasRecord, State, Transition},
+    cas_record::{CasRecord, ChangeOptions, State, Transition},
     node::check_name,
     preflight,
     watch::DeadlineWaiter,
@@ -39,7 +39,7 @@ pub struct Latch {
     store: Store,
     name: String,
     key: Key,
-    record: Arc<CasRecord<LatchState>>,
+    record: CasRecord<LatchState>,
 }
 
 /// The interval between reads while waiting. Ten times as long if the store reports changes.
@@ -91,7 +91,7 @@ impl Latch {
                 ))),
             })
             .await?;
-        Ok(Self { store, name, key, record: Arc::new(record) })
+        Ok(Self { store, name, key, record })
     }
 
     /// Subtracts `by` from the count, but not below zero. Returns the remaining count.
@@ -108,7 +108,7 @@ impl Latch {
     /// the latch is open.
     pub async fn count_down(&self, by: u32) -> Result<u32> {
         self.record
-            .change(|latch| {
+            .change_together(ChangeOptions::default(), move |latch| {
                 let left = latch.left.saturating_sub(by);
                 let changed = left != latch.left;
                 latch.left = left;

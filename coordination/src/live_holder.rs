@@ -13,7 +13,7 @@ use crate::{
         self,
         observation::{MAX_CLEANUP_WAIT, Observation, Suspects},
     },
-    locks::{Locks, session},
+    locks::{Locks, client::read_table_record, session, state::TABLES},
 };
 
 /// Returns the key of a lock, lease or election with a live holder, and the name of that holder.
@@ -85,6 +85,10 @@ async fn first_live(
 async fn held_leases(leases: &Leases, locks: &Locks, name: &str) -> Result<Vec<(String, String)>> {
     let is_other_kind = |error: &Error| matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Corrupt);
     let holders = match leases.record_internal(name).await {
+        _ if name.starts_with(TABLES) => match read_table_record(locks, name).await {
+            Err(error) if is_other_kind(&error) => None,
+            locks => Some(locks?.into_iter().flat_map(|lock| lock.holders).collect()),
+        },
         Ok(Some((record, _))) if record.state == LeaseState::Held => {
             return Ok(vec![(name.to_owned(), record.holder.name().to_owned())]);
         }
@@ -117,6 +121,9 @@ mod tests {
         let locks = Locks::connect(namespace, node).await.unwrap();
         let lock = locks.shared("b").await.unwrap();
         assert_eq!(live_holder(&store).await.unwrap(), found("app/_locks/b"));
+        lock.release().await.unwrap();
+        let lock = locks.table("t").exclusive("123456789").await.unwrap();
+        assert_eq!(live_holder(&store).await.unwrap(), found("app/_locks/.tables/t/126"));
         lock.release().await.unwrap();
         assert_eq!(live_holder(&store).await.unwrap(), None);
     }

@@ -7,13 +7,15 @@
 //! - `dropped_claims` withdraws the requests that a caller has dropped.
 //! - `pace` decides how often a waiting request reads.
 //! - `state` is the algorithm without input or output: the holders and the queue of one lock.
+//! - `record` finds that state, which can be in a `table`. `table_scan` reads whole tables.
 //! - `session` keeps all locks of a process alive, and detects processes that have stopped.
 //! - `owner`, `wait_for_graph` and `deadlock_detection` find deadlocks.
 
 mod acquisition;
 mod barrier;
+mod barrier_state;
 mod break_lock;
-mod client;
+pub(crate) mod client;
 mod deadlock;
 mod deadlock_detection;
 mod dropped_claims;
@@ -24,11 +26,14 @@ mod mode;
 mod multi_request;
 mod owner;
 mod pace;
+mod record;
 mod release;
 mod request;
 pub(crate) mod session;
 mod session_checks;
 pub(crate) mod state;
+pub(crate) mod table;
+mod table_scan;
 mod view;
 mod wait_for_graph;
 

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use leasehold_core::{Clock, Error, ErrorKind, Json, Key, Metadata, Object, Result, Store, SystemClock};
+use leasehold_core::{Error, ErrorKind, Json, Key, Metadata, Object, Result, Store};
 use serde::{Deserialize, Serialize};
 
-use crate::lease::PREFIX;
+use crate::{call::within, lease::PREFIX};
 
 /// The largest lead of a record's time that is not treated as a wrong clock.
 const MAX_CLOCK_DIFFERENCE: Duration = Duration::from_secs(10 * 60);
@@ -57,12 +57,12 @@ impl PeriodicRun {
     /// # Errors
     /// The error of the store, or `Corrupt` for a damaged record.
     pub async fn start(store: &Store, name: &str, node: &str, period: Duration) -> Result<RunStart> {
-        let key = Key::new(format!("{PREFIX}/.runs/{name}"))?;
+        let (key, clock) = (Key::new(format!("{PREFIX}/.runs/{name}"))?, &store.environment().clock);
         if let Some(value) = read_or_create(store, &key, node).await? {
             let metadata = value.metadata.clone();
             let last: LastRun =
                 value.json().await.map_err(|error| error.with_context("get", &key).with_store(store))?;
-            let by_hosts = last.age_by_hosts(SystemClock.wall(), period);
+            let by_hosts = last.age_by_hosts(clock.wall(), period);
             let age = match age_by_store(store, &key, &metadata).await? {
                 Some(age) => match by_hosts {
                     // The age is a lower bound. In a Raft cluster, it restarts with each member.
@@ -81,7 +81,7 @@ impl PeriodicRun {
             }
         }
         let (store, node) = (store.clone(), node.to_owned());
-        Ok(RunStart::Due(Self { store, key, node, started: SystemClock.boottime() }))
+        Ok(RunStart::Due(Self { store, key, node, started: clock.boottime() }))
     }
 
     /// Stores that the run has succeeded. Call it while the lock is held.
@@ -89,17 +89,18 @@ impl PeriodicRun {
     /// # Errors
     /// The error of the store.
     pub async fn succeeded(&self) -> Result<()> {
-        let duration = SystemClock.boottime().saturating_sub(self.started);
+        let clock = &*self.store.environment().clock;
+        let duration = clock.boottime().saturating_sub(self.started);
         let run = LastRun {
             format: FORMAT,
             node: self.node.clone(),
             duration_ms: duration.as_millis().try_into().unwrap_or(u64::MAX),
-            ended: SystemClock.wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(),
+            ended: clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(),
         };
         // Only the holder of the lock writes this key, so an unknown outcome allows a second put.
         let put = || self.store.put(&self.key, Json(&run)).into_future();
-        match tokio::time::timeout(FIRST_PUT_TIMEOUT, put()).await {
-            Ok(result) if !result.as_ref().is_err_and(Error::is_transient) => result.map(drop),
+        match within(clock, FIRST_PUT_TIMEOUT, put()).await {
+            Some(result) if !result.as_ref().is_err_and(Error::is_transient) => result.map(drop),
             _ => put().await.map(drop),
         }
     }
@@ -141,7 +142,7 @@ async fn read_or_create(store: &Store, key: &Key, node: &str) -> Result<Option<O
         }
     }
     let message = format!(
-        "the command was not run, because {key} exists, but reads do not find it; test the store with: \
+        "the job was not run, because {key} exists, but reads do not find it; test the store with: \
          leasehold conformance"
     );
     Err(Error::new(ErrorKind::Unexpected, message))
@@ -152,12 +153,12 @@ async fn read_or_create(store: &Store, key: &Key, node: &str) -> Result<Option<O
 /// If the clock of a directory was ahead once, the times of later records are ahead as well: they
 /// never go back. Their age then stays zero, unlike that of a record that was just written.
 async fn age_by_store(store: &Store, key: &Key, record: &Metadata) -> Result<Option<Duration>> {
-    let is_ahead =
-        record.modified.is_some_and(|modified| modified > SystemClock.wall() + MAX_CLOCK_DIFFERENCE);
+    let clock = &store.environment().clock;
+    let is_ahead = record.modified.is_some_and(|modified| modified > clock.wall() + MAX_CLOCK_DIFFERENCE);
     if !is_ahead || record.age != Some(Duration::ZERO) {
         return Ok(record.age);
     }
-    tokio::time::sleep(AGE_RESOLUTION).await;
+    clock.sleep(AGE_RESOLUTION).await;
     Ok(store.head(key).await?.and_then(|record| record.age).filter(|age| !age.is_zero()))
 }
 

@@ -5,6 +5,7 @@
 use crate::{election, lease, locks::session, membership, preflight};
 pub use crate::{
     live_holder::live_holder,
+    locks::client::{read_table_record, table_records},
     membership::record::heartbeat_key,
     periodic_run::{PeriodicRun, RunStart},
     sequences::floor::STORE_FLOOR,
@@ -27,6 +28,11 @@ pub fn nodes_folder() -> String {
 /// Returns the key of the lock or lease `name`.
 pub fn lock_key(name: &str) -> String {
     format!("{}/{name}", lease::PREFIX)
+}
+
+/// Returns the folder of the tables of locks.
+pub fn tables_folder() -> String {
+    lock_key(crate::locks::state::TABLES)
 }
 
 /// Returns the key of the session `id`, or the folder of all sessions if `id` is empty.

@@ -34,6 +34,13 @@ impl Task {
         spawn(Box::pin(self.clone().run()));
     }
 
+    /// Works like [`start`](Self::start), but spawns no task if the work needs no wait.
+    pub(crate) fn start_here(&self) {
+        if self.clone().run().now_or_never().is_none() {
+            self.start();
+        }
+    }
+
     /// Waits for a reply of the task.
     pub(crate) async fn wait_for<T>(self, mut reply: oneshot::Receiver<Result<T>>) -> Result<T> {
         // Another runtime can be idle or gone.

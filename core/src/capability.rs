@@ -199,9 +199,9 @@ impl Capabilities {
         self.has_single_puts
     }
 
-    /// Declares that an increment is a read and a conditional write, as in each bucket.
+    /// Declares that each increment of a key needs a write of its own, as in a bucket or a file.
     ///
-    /// Concurrent increments of one key then share these requests, instead of racing.
+    /// Concurrent increments of one key then share that write, instead of racing or waiting.
     #[must_use]
     pub const fn with_adding_by_swap(self) -> Self {
         Self { adds_by_swap: true, ..self }

@@ -310,8 +310,9 @@ impl Store {
     ///   `true`, `delta` may have been added.
     ///
     /// # Cost
-    /// One request, or a read and a conditional write on a store that cannot add. There, concurrent
-    /// increments of one sign through this store, its clones and its namespaces share these two.
+    /// One request, or a read and a conditional write on a store that cannot add. There, and on a
+    /// directory or PostgreSQL, concurrent increments of one sign through this store, its clones and
+    /// its namespaces share them.
     pub async fn increment(&self, key: impl IntoKey + Send, delta: i64) -> Result<i64> {
         let key = key.into_written_key()?;
         match self.adapter.capabilities().adds_by_swap() || self.adapter.backend_of(&key) == Backend::Bucket {

@@ -12,6 +12,7 @@ mod jobs;
 mod served;
 mod simulated;
 mod table;
+mod threads;
 
 use std::{env, fs};
 
@@ -65,6 +66,17 @@ fn measure() -> Table {
         ("a put, mirror of two buckets", paused(data::put_on_mirror())),
         ("a lock, mirror of two buckets", paused(cluster::lock_on_mirror())),
         ("a lock, bucket", paused(cluster::lock_on_bucket())),
+        ("160 permits of a semaphore of 32 for 32 tasks, bucket", paused(threads::permits(32))),
+        ("160 turns of one lock for 32 tasks, bucket", paused(threads::permits(1))),
+        (
+            "64 fenced updates of one key that wait for their function, bucket",
+            paused(threads::fenced_updates()),
+        ),
+        ("320 transactions on one key by 64 tasks, Atomic on a bucket", paused(threads::transactions())),
+        (
+            "3,000 different locks of a table by 63 tasks in 3 processes, bucket",
+            paused(threads::names_in_table()),
+        ),
         ("an idle minute of a holder, bucket", paused(cluster::holder())),
         ("an idle minute of a waiter behind ten holders, bucket", paused(cluster::waiter(Bucket))),
         ("an idle minute of a waiter behind ten holders, database", paused(cluster::waiter(Database))),

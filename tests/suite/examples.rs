@@ -23,7 +23,7 @@ fn examples_succeed_with_expected_output() {
         ("layers", &[], "read:"),
         ("route", &[], "fast: wal/1\nlarge: reports/2026"),
         ("regions", &[], "us reads tea"),
-        ("cron", &[], "5 runs, each on one machine"),
+        ("cron", &[], "3 runs, each on one machine"),
         ("worker_pool", &[], "all 8 shards were processed"),
         ("leader", &[], "node-2 leads term "),
         ("coordinators", &[], "leader: {\"node-1\": 3, \"node-2\": 3}"),

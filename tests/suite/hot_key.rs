@@ -255,3 +255,23 @@ async fn busy_process_does_not_starve_another_one() {
         () = updates => {}
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn transactions_take_turns_and_a_failed_commit_spares_the_others() {
+    let environment = TestClock::paused().environment();
+    let (faults, calls) = (FaultInjection::new().with_environment(environment.clone()), Metrics::new());
+    let store = Store::new(Memory::new()).with_environment(environment);
+    let store = store.layer(faults.clone().latency(LATENCY)).layer(calls.clone());
+    faults.next(OperationKind::Batch, Fault::LoseRequest);
+    // The key that all of them write is not the first one.
+    let order = |number: u32| {
+        store.transaction(move |tx| async move {
+            tx.put(format!("orders/{number}"), "tea")?;
+            let total: u32 = tx.get_json("total").await?.unwrap_or(0);
+            tx.put_json("total", &(total + 1))
+        })
+    };
+    let results: Vec<Result<()>> = join_all((0..64).map(order)).await;
+    assert_eq!((results.iter().flatten().count(), store.get_json("total").await.unwrap()), (63, Some(63)));
+    assert!(calls.snapshot().total() < 64 * 5, "{}", calls.snapshot().total());
+}

@@ -16,6 +16,7 @@ use crate::{list::Listing, process_registry::FsProcessRegistry, read, store::Fs,
 impl StorageAdapter for Fs {
     fn capabilities(&self) -> Capabilities {
         let mut capabilities = Capabilities::none(self.0.limits)
+            .with_adding_by_swap()
             .with(Capability::Linearizable)
             .with(Capability::ExactListSizes)
             .with(Capability::ConditionalPut)

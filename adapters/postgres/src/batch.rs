@@ -4,8 +4,8 @@ use std::{pin::Pin, slice};
 
 use futures_util::future::{self, FutureExt, MaybeDone};
 use leasehold_core::{
-    Attributes, BatchOptions, BatchStep, Bytes, GetResult, Key, Operation, Outcome, Precondition, PutOptions,
-    Result, StorageAdapter, all_or_none, validate_batch,
+    Attributes, BatchOptions, BatchStep, Bytes, GetResult, Key, Operation, Outcome, Precondition, Result,
+    StorageAdapter, all_or_none, validate_batch,
 };
 use tokio_postgres::{Row, types::Type};
 use uuid::Uuid;
@@ -14,11 +14,11 @@ use crate::{
     attempts::Attempts,
     error::{Failure, from_postgres, is_rejected},
     pool::Connection,
-    read::GetQuery,
+    run::{Step, expected_version, runs},
     session::{Access, Session},
     statements::{LOCK_TIMEOUT, Parameter, begin, write_result},
     store::{Inner, Postgres},
-    write::{NewRow, conflict, parse_version, version},
+    write::{NewRow, conflict, parse_version},
 };
 
 /// An operation, or the error because of which it cannot run.
@@ -40,7 +40,8 @@ impl Postgres {
         let mut steps = Vec::with_capacity(operations.len());
         for operation in operations {
             let key = operation.key().clone();
-            steps.push((key, operation.into_step(self.0.limits.max_value_bytes).await));
+            let step = operation.into_step(self.0.limits.max_value_bytes).await;
+            steps.push((key, step.and_then(|step| expected_version(&step).map(|_| step))));
         }
         let results = match self.0.run(&steps, options.atomic).await {
             // Nothing was changed. One operation must not prevent the others.
@@ -118,20 +119,20 @@ impl Inner {
         // Two transactions that lock the same keys in the same order cannot block each other.
         let mut order: Vec<usize> = (0..steps.len()).collect();
         order.sort_by_key(|position| &steps[*position].0);
-        let mut calls = Vec::with_capacity(steps.len());
-        for position in order {
-            let (key, step) = &steps[position];
-            calls.push((position, step.as_ref().map(|step| sent(self.call(session, key, step)))));
-        }
+        let valid = order.iter().filter_map(|it| Some((&steps[*it].0, steps[*it].1.as_ref().ok()?)));
+        let valid = Vec::from_iter(valid);
+        let calls = Vec::from_iter(runs(&valid).map(|run| sent(self.call(session, run))));
         output(begin).await?;
-        let mut results = Vec::with_capacity(steps.len());
-        for (position, call) in calls {
-            let result = match call {
-                Ok(call) => output(call).await?,
-                Err(error) => Err(error.clone()),
-            };
-            results.push((position, result));
+        let mut outcomes = Vec::with_capacity(steps.len());
+        for call in calls {
+            outcomes.extend(output(call).await?);
         }
+        let mut outcomes = outcomes.into_iter();
+        let result = |position: usize| match &steps[position].1 {
+            Ok(_) => (position, outcomes.next().expect("a statement returns a row for each operation")),
+            Err(error) => (position, Err(error.clone())),
+        };
+        let mut results = Vec::from_iter(order.into_iter().map(result));
         results.sort_by_key(|(position, _)| *position);
         Ok(results.into_iter().map(|(_, result)| result).collect())
     }
@@ -160,50 +161,20 @@ impl Inner {
         }
     }
 
-    /// Runs an operation in the current transaction.
-    async fn call(
-        &self,
-        session: &Session,
-        key: &Key,
-        step: &BatchStep,
-    ) -> Result<Result<Outcome>, RolledBack> {
-        let id = self.new_id();
-        let is_applied = async |statement: &str, parameters: &[Parameter<'_>]| {
-            let first: [Parameter<'_>; 1] = [(&id, Type::UUID)];
-            let rows = session.run(statement, &[&first, parameters].concat()).await?;
-            Ok::<_, RolledBack>(write_result(&rows).map(|sum| sum.is_some()))
-        };
-        Ok(match step {
-            BatchStep::Get(options) => {
-                if let Some(condition) = options.condition() {
+    /// Performs a run of operations in the current transaction.
+    async fn call(&self, session: &Session, run: &[Step<'_>]) -> Result<Vec<Result<Outcome>>, RolledBack> {
+        let (key, step) = run[0];
+        match step {
+            BatchStep::Get(options) => match options.condition() {
+                Some(condition) => {
                     let locked = self.lock(session, key, &condition).await?;
-                    return Ok(locked.map(|()| Outcome::Got(GetResult::NotModified)));
+                    Ok(vec![locked.map(|()| Outcome::Got(GetResult::NotModified))])
                 }
-                let query = GetQuery::new(key, options);
-                let rows = session.run(query.statement(self), &query.parameters()).await?;
-                query.result(&rows).map(Outcome::Got)
-            }
-            BatchStep::Put(content, PutOptions { attributes, precondition, .. }) => {
-                match NewRow::new(key, content, attributes, precondition, false) {
-                    Ok(row) => match is_applied(&self.statements.put, &row.parameters()).await? {
-                        Ok(false) => Err(conflict(precondition)),
-                        result => result.map(|_| Outcome::Put(version(id))),
-                    },
-                    Err(error) => Err(error),
-                }
-            }
-            BatchStep::Delete(options) => match options.if_match.as_ref().map(parse_version).transpose() {
-                Ok(expected) => {
-                    let parameters: [Parameter<'_>; 3] =
-                        [(&key.as_str(), Type::TEXT), (&expected, Type::UUID), (&false, Type::BOOL)];
-                    match is_applied(&self.statements.delete, &parameters).await? {
-                        Ok(false) if expected.is_some() => Err(conflict(&options.precondition())),
-                        result => result.map(|_| Outcome::Deleted),
-                    }
-                }
-                Err(error) => Err(error),
+                None => self.get_all(session, run).await,
             },
-        })
+            BatchStep::Put(..) => self.put_all(session, run).await,
+            BatchStep::Delete(_) => self.delete_all(session, run).await,
+        }
     }
 
     /// Checks a condition, and keeps other writers from the key until the transaction ends.

@@ -160,6 +160,7 @@ mod attempts;
 mod batch;
 mod open;
 mod read;
+mod run;
 mod store;
 mod watch;
 mod write;

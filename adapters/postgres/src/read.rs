@@ -73,11 +73,11 @@ impl Inner {
 
 /// A query for a value or a range of it.
 pub(crate) struct GetQuery<'a> {
-    key: &'a str,
+    pub(crate) key: &'a str,
     options: &'a GetOptions,
-    known: Option<Uuid>,
-    start: i32,
-    count: i32,
+    pub(crate) known: Option<Uuid>,
+    pub(crate) start: i32,
+    pub(crate) count: i32,
 }
 
 impl<'a> GetQuery<'a> {

@@ -39,6 +39,15 @@ const PUT: &str = "SELECT {put}($1, $2, $3, $4, $5::jsonb, $6, $7, $8), {durable
 /// Deletes the key `$2`.
 const DELETE: &str = "SELECT {delete}($1, $2, $3, $4), {durable} {filtered}";
 
+/// Performs [`PUT`] for each element of the arrays, in their order. A subquery runs only once.
+const PUT_ALL: &str = "SELECT {put}(id, key, value, bytes, attributes::jsonb, absent, expected, false),
+     (SELECT ({durable} true) IS NULL), (SELECT {filtered}) FROM unnest($1, $2, $3, $4, $5, $6, $7)
+     WITH ORDINALITY AS run(id, key, value, bytes, attributes, absent, expected, n) ORDER BY n";
+
+/// Deletes each key in `$1` that has the version in `$2`.
+const DELETE_ALL: &str = "SELECT {delete}(NULL, key, expected, false), (SELECT ({durable} true) IS NULL),
+     (SELECT {filtered}) FROM unnest($1, $2) WITH ORDINALITY AS run(key, expected, n) ORDER BY n";
+
 /// Adds `$3` to the counter `$2`.
 const INCREMENT: &str = "SELECT {increment}($1, $2, $3), {durable} {filtered}";
 
@@ -72,8 +81,15 @@ const CLEAN: &str = "DELETE FROM {operations} WHERE operation IN (
 ///
 /// Always returns a row, because a standby must be noticed even if the key does not exist there.
 const GET: &str = "SELECT pg_is_in_recovery(), version, modified, clock_timestamp(),
-     coalesce(octet_length(value), octet_length(bytes)), attributes::text, {content}, {filtered}
-     FROM (SELECT) AS one LEFT JOIN {values} ON key = $1";
+     coalesce(octet_length(value), octet_length(bytes)), attributes::text, {content},
+     {source}";
+
+const ONE: &str = "{filtered} FROM (SELECT) AS one LEFT JOIN {values} ON key = $1";
+
+/// Has one row for each element of the arrays. The limit makes the server look each key up.
+const ALL: &str = "(SELECT {filtered})
+     FROM unnest($1, $2, $3, $4) WITH ORDINALITY AS run(wanted, known, start, count, n)
+     LEFT JOIN LATERAL (SELECT * FROM {values} WHERE key = wanted LIMIT 1) AS found ON true ORDER BY n";
 
 const WHOLE: &str = "CASE WHEN version IS DISTINCT FROM $2 THEN value END,
      CASE WHEN version IS DISTINCT FROM $2 THEN bytes END";
@@ -96,6 +112,8 @@ const LIST: &str = "SELECT pg_is_in_recovery(), page.*, {filtered}
 pub(crate) struct Statements {
     pub(crate) put: String,
     pub(crate) delete: String,
+    pub(crate) put_all: String,
+    pub(crate) delete_all: String,
     pub(crate) increment: String,
     pub(crate) lock: String,
     pub(crate) record: String,
@@ -105,6 +123,8 @@ pub(crate) struct Statements {
     pub(crate) head: String,
     pub(crate) get: String,
     pub(crate) get_range: String,
+    pub(crate) get_all: String,
+    pub(crate) get_ranges: String,
     pub(crate) list: String,
 }
 
@@ -112,10 +132,16 @@ impl Statements {
     pub(crate) fn new(table: &TableName, is_durable: bool) -> Self {
         let durable = if is_durable { DURABLE } else { "" };
         let fill = |sql: &str| table.fill(&sql.replace("{filtered}", FILTERED).replace("{durable}", durable));
-        let get = |content: &str| fill(&GET.replace("{content}", content));
+        let get = |content: &str| fill(&GET.replace("{content}", content).replace("{source}", ONE));
+        let get_all = |content: &str| {
+            let content = content.replace("$2", "known").replace("$3", "start").replace("$4", "count");
+            fill(&GET.replace("{content}", &content).replace("{source}", ALL))
+        };
         Self {
             put: fill(PUT),
             delete: fill(DELETE),
+            put_all: fill(PUT_ALL),
+            delete_all: fill(DELETE_ALL),
             increment: fill(INCREMENT),
             lock: fill(LOCK),
             record: fill(RECORD),
@@ -125,6 +151,8 @@ impl Statements {
             head: get("NULL::text, NULL::bytea"),
             get: get(WHOLE),
             get_range: get(RANGE),
+            get_all: get_all(WHOLE),
+            get_ranges: get_all(RANGE),
             list: fill(LIST),
         }
     }

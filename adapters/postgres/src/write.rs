@@ -40,13 +40,13 @@ pub(crate) struct Written {
 
 /// A value to write, in the form of its row.
 pub(crate) struct NewRow<'a> {
-    key: &'a str,
+    pub(crate) key: &'a str,
     /// Exactly one of `text` and `bytes` is set.
-    text: Option<&'a str>,
-    bytes: Option<&'a [u8]>,
-    attributes: Option<String>,
-    absent: bool,
-    expected: Option<Uuid>,
+    pub(crate) text: Option<&'a str>,
+    pub(crate) bytes: Option<&'a [u8]>,
+    pub(crate) attributes: Option<String>,
+    pub(crate) absent: bool,
+    pub(crate) expected: Option<Uuid>,
     recorded: bool,
 }
 

@@ -15,10 +15,13 @@ use crate::{
 /// The most bytes that are copied at once while the GIL is held.
 pub const PART_BYTES: usize = 4 << 20;
 
+/// The size from which a chunk is a part of its own. The allocator reuses memory of that size.
+const MIN_PART_BYTES: usize = 256 << 10;
+
 /// A value for Python.
 #[derive(IntoPyObject)]
 pub enum Content {
-    Whole(Vec<u8>),
+    Whole(Bytes),
     Parts(Download),
 }
 
@@ -31,7 +34,7 @@ impl Content {
                 let rest = Rest { chunks: body.into_stream(), chunk: Bytes::new(), size, read: 0 };
                 Ok(Self::Parts(Download(process.own(Arc::new(Mutex::new(rest))))))
             }
-            None => Ok(Self::Whole(body.receive(Body::MAX_COLLECT_BYTES).await?.into())),
+            None => Ok(Self::Whole(body.receive(Body::MAX_COLLECT_BYTES).await?)),
         }
     }
 }
@@ -58,9 +61,9 @@ struct Rest {
 }
 
 impl Rest {
-    async fn next(&mut self) -> Result<Vec<u8>> {
-        let mut part = Vec::with_capacity(PART_BYTES);
-        while part.len() < PART_BYTES {
+    async fn next(&mut self) -> Result<Bytes> {
+        let mut part = Vec::new();
+        while part.len() < MIN_PART_BYTES {
             if self.chunk.is_empty() {
                 let Some(chunk) = self.chunks.try_next().await? else {
                     self.chunks = stream::empty().boxed();
@@ -70,8 +73,12 @@ impl Rest {
                 self.read += chunk.len() as u64;
                 self.chunk = chunk;
             }
-            part.extend_from_slice(&self.chunk.split_to(self.chunk.len().min(PART_BYTES - part.len())));
+            let piece = self.chunk.split_to(self.chunk.len().min(PART_BYTES - part.len()));
+            if part.is_empty() && piece.len() >= MIN_PART_BYTES {
+                return Ok(piece);
+            }
+            part.extend_from_slice(&piece);
         }
-        Ok(part)
+        Ok(part.into())
     }
 }

@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 use futures_util::TryStreamExt;
 use leasehold::{
     Result, Version,
-    coordination::{FencedStore, Node, Ttl},
+    coordination::{Locks, FencedStore, Node, Ttl},
 };
 use pyo3::prelude::*;
 
@@ -96,7 +96,7 @@ impl Store {
     /// Requests a lock, or a permit of a semaphore. The result is `None` after the timeout.
     fn lock(
         &self,
-        name: String,
+        (table, name): (Option<String>, String),
         shared: bool,
         permits: Option<i64>,
         ttl: &Bound<'_, PyAny>,
@@ -106,13 +106,14 @@ impl Store {
         let permits = permits.map(u32::try_from).transpose();
         let permits = permits.map_err(|_| InvalidInput::new_err("a semaphore has 1 to 1000 permits"))?;
         self.call(|connection| async move {
-            let (connection, name) = (&connection, &name);
+            let (connection, table, name) = (&connection, &table, &name);
             let attempt = |wait| async move {
                 let session = connection.locks(ttl).await?;
+                let locks = in_table(&session, table.as_deref());
                 let request = match permits {
-                    Some(permits) => session.semaphore(name, permits),
-                    None if shared => session.shared(name),
-                    None => session.exclusive(name),
+                    Some(permits) => locks.semaphore(name, permits),
+                    None if shared => locks.shared(name),
+                    None => locks.exclusive(name),
                 };
                 Ok(request.wait(wait).await?.map(|lock| Guard::Lock { lock, _session: session }))
             };
@@ -122,14 +123,14 @@ impl Store {
     }
 
     /// Returns the node and the token of each holder of a lock, except those that seem to be dead.
-    fn holders(&self, name: String, is_election: bool) -> PyResult<Call> {
+    fn holders(&self, (table, name): (Option<String>, String), is_election: bool) -> PyResult<Call> {
         self.call(|connection| async move {
             if is_election {
                 let view = connection.elections().await?.observe_alive(name).await?;
                 return Ok(Vec::from_iter(view.map(|view| (view.node.name().to_owned(), view.term.get()))));
             }
             let (locks, mut holders) = (connection.locks(Ttl::default()).await?, Vec::new());
-            for holder in locks.observe(name).await?.into_iter().flat_map(|view| view.holders) {
+            for holder in in_table(&locks, table.as_deref()).observe(name).await?.into_iter().flat_map(|view| view.holders) {
                 if locks.session(&holder).await?.is_some_and(|session| !session.seems_expired()) {
                     holders.extend(holder.token.map(|token| (holder.node, token.get())));
                 }
@@ -183,4 +184,8 @@ impl Store {
 
 fn parse_ttl(seconds: &Bound<'_, PyAny>) -> PyResult<Ttl> {
     Ttl::new(duration("ttl", seconds)?).map_err(exception)
+}
+
+fn in_table(locks: &Locks, table: Option<&str>) -> Locks {
+    table.map_or_else(|| locks.clone(), |table| locks.table(table))
 }

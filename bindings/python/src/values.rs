@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::TryStreamExt;
-use leasehold::{Backoff, Bytes, Change, Error, Key, Result, coordination::FencedStore};
+use leasehold::{Bytes, Change, Key, Result, coordination::FencedStore};
 use pyo3::prelude::*;
 
 use crate::{
@@ -137,22 +137,7 @@ impl Target {
             {}
             return Ok(());
         };
-        let backoff = Backoff::default();
-        for attempt in 0..backoff.max_attempts {
-            let old = store.update(&key, |_| Change::Keep).await?;
-            let Some(new) = decide(&old).await? else { return Ok(()) };
-            let mut is_expected = false;
-            let replace = |current| {
-                is_expected = current == old;
-                if is_expected { Change::Put(new.clone()) } else { Change::Keep }
-            };
-            store.update(&key, replace).await?;
-            if is_expected {
-                return Ok(());
-            }
-            backoff.wait(attempt, self.connection.store().await?.environment()).await;
-        }
-        let message = format!("{key:?} changed during each attempt; nothing was written, try again later");
-        Err(Error::conflict(message).into())
+        let change = async |old| Ok::<_, Failure>(decide(&old).await?.map_or(Change::Keep, Change::Put));
+        store.try_update_async(&key, change).await.map(drop)
     }
 }

@@ -205,3 +205,27 @@ def test_store_is_closed_at_the_end_of_its_block(url: str, store: Store) -> None
         asyncio.run(main())
     with pytest.raises(InvalidInput, match="closed"):
         closed.get("key")
+
+
+def test_table_has_locks_of_its_own(store: Store) -> None:
+    lock = store.lock("job", table="orders", ttl=LONG_TTL)
+    with lock as held, store.lock("job", timeout=0), store.semaphore("job", 2, table="other", timeout=0):
+        assert [holder.token for holder in lock.holders()] == [held.token]
+        with pytest.raises(Timeout):
+            store.lock("job", table="orders", timeout=0).acquire()
+    assert not lock.locked()
+
+
+def test_fenced_updates_of_threads_each_run_once(store: Store) -> None:
+    calls = []
+
+    def add(old: bytes | None) -> bytes:
+        calls.append(old)
+        return b"%d" % (int(old or 0) + 1)
+
+    with store.lock("job", ttl=LONG_TTL) as held, ThreadPoolExecutor(16) as pool:
+        fenced = held.fenced("data")
+        list(pool.map(lambda _: fenced.update("count", add), range(64)))
+        assert fenced.get("count") == b"64"
+    # A thread that stalls for a second loses its turn.
+    assert len(calls) < 100

@@ -23,6 +23,7 @@ Examples:
   leasehold lock -w 30 nightly -- ./backup.sh
   leasehold lock --once-per 1d nightly -- ./backup.sh
   leasehold lock --shared index -- ./search.sh
+  leasehold lock --table orders 4711 -- ./ship.sh
 
 CMD receives these environment variables:
   LEASEHOLD_LOCK   the name of the lock; of the first one, if there are several
@@ -59,6 +60,9 @@ pub(crate) struct LockArgs {
     /// deadlock
     #[arg(value_name = "NAME", required = true)]
     names: Vec<String>,
+    /// Lock NAME in this table, which keeps no record of a free name; use it for orders or files
+    #[arg(long, conflicts_with = "once_per")]
+    table: Option<String>,
     /// Share the lock with others that use --shared (a read lock)
     #[arg(short, long)]
     shared: bool,
@@ -84,6 +88,9 @@ pub(crate) struct SemaphoreArgs {
     /// The number of processes that can hold the semaphore at the same time, from 1 to 1000
     #[arg(short, long, value_name = "N")]
     permits: u32,
+    /// Use NAME in this table of locks, which keeps no record of a free name
+    #[arg(long)]
+    table: Option<String>,
     /// Acquire a permit in the order of arrival
     #[arg(long)]
     fair: bool,
@@ -92,7 +99,7 @@ pub(crate) struct SemaphoreArgs {
 }
 
 pub(crate) async fn run_lock(arguments: LockArgs, url: String) -> Result<u8, CliError> {
-    let LockArgs { names, shared, fair, once_per, options } = arguments;
+    let LockArgs { names, table, shared, fair, once_per, options } = arguments;
     if shared && names.len() > 1 {
         return Err(CliError::usage("--shared works with one lock; give one name"));
     }
@@ -100,11 +107,11 @@ pub(crate) async fn run_lock(arguments: LockArgs, url: String) -> Result<u8, Cli
         return Err(CliError::usage("--once-per works with one lock; give one name"));
     }
     let mode = if shared { LockMode::Shared } else { LockMode::Exclusive };
-    acquire::run(LockRequest { names, mode, fair, once_per }, options, &url).await
+    acquire::run(LockRequest { names, table, mode, fair, once_per }, options, &url).await
 }
 
 pub(crate) async fn run_semaphore(arguments: SemaphoreArgs, url: String) -> Result<u8, CliError> {
-    let SemaphoreArgs { name, permits, fair, options } = arguments;
+    let SemaphoreArgs { name, table, permits, fair, options } = arguments;
     let mode = LockMode::Semaphore { permits };
-    acquire::run(LockRequest { names: vec![name], mode, fair, once_per: None }, options, &url).await
+    acquire::run(LockRequest { names: vec![name], table, mode, fair, once_per: None }, options, &url).await
 }

@@ -278,3 +278,24 @@ fn break_with_json_prints_the_former_holders() {
     holder.wait().expect(70);
     assert_eq!(break_lock(), json!({"lock": "job", "former_holders": []}));
 }
+
+#[test]
+fn locks_in_a_table_are_listed_broken_and_cleaned() {
+    let store = TestStore::new();
+    let (name, other) = (["--table", "orders", "4711"], ["--table", "orders", "4711/items"]);
+    let holders = [name, other].map(|name| holder(&store, &[&["lock"], &name[..]].concat()));
+    attempt(&store, &[&["lock"], &name[..]].concat()).expect_error(1, "is held by");
+    attempt(&store, &["lock", "4711"]).expect(0);
+    attempt(&store, &["semaphore", "--permits", "2", "--table", "orders", "4712"]).expect(0);
+    attempt(&store, &["lock", "--once-per", "1d", "--table", "orders", "a"]).expect(2);
+    assert!(store.run(["locks"]).expect(0).stdout.contains("4711/items (table orders)"));
+    let json = store.run([&["locks", "--json"], &name[..]].concat()).expect(0).json();
+    assert_eq!((&json["name"], &json["table"]), (&json!("4711"), &json!("orders")));
+    store.run([&["locks", "break"], &name[..]].concat()).expect(0);
+    store.run([&["locks"], &name[..]].concat()).expect_error(1, "there is no lock");
+    send_signal(holders[1].supervisor(), "KILL");
+    wait_for("the removal of the dead holder", || {
+        store.run(["maintain"]).expect(0);
+        store.run(["locks", "--json"]).expect(0).stdout.is_empty().then_some(())
+    });
+}

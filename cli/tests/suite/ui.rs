@@ -338,13 +338,19 @@ fn ui_shows_stopped_holder_leader_and_node() {
     let leader = hold(&store, &["elect", "scheduler", "--ttl", "5s"]);
     let node = Running::start(store.command(["cluster", "join", "--node", "two", "--ttl", "5s"]));
     node.next_line();
+    let in_table = hold(&store, &["lock", "--table", "orders", "7", "--ttl", "5s"]);
     let ui = Ui::start(store.command(["ui"]));
-    ui.wait_for(&[HEALTHY, ">held<", ">led<", ">alive<"]);
-    for supervisor in [holder.supervisor(), leader.supervisor()] {
+    ui.wait_for(&[HEALTHY, ">held<", ">led<", ">alive<", ">7 (table orders)<"]);
+    for supervisor in [holder.supervisor(), in_table.supervisor(), leader.supervisor()] {
         send_signal(supervisor, "KILL");
     }
     drop(node);
-    ui.wait_for(&["“nightly” was abandoned by one", "has not renewed", "“two” is dead"]);
+    ui.wait_for(&[
+        "“nightly” was abandoned by one",
+        "“7 (table orders)” was abandoned",
+        "has not renewed",
+        "“two” is dead",
+    ]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

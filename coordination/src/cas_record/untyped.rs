@@ -11,12 +11,13 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use leasehold_core::{
-    Backoff, Bytes, Error, ErrorKind, GetOptions, GetResult, Key, Result, Store, Version, versioned,
+    Bytes, Error, ErrorKind, GetOptions, GetResult, Key, Result, Store, Version, versioned,
 };
-use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
+use tokio::sync::watch;
 
+use super::changes::Queue;
 use crate::{
     call::{CALL_WITHIN, read_with_timeout, retry_transient},
     conditional_write::ConditionalWrite,
@@ -34,31 +35,24 @@ pub(super) type AnyState = Arc<dyn Any + Send + Sync>;
 
 /// The content of a record when it was last read or written.
 #[derive(Clone)]
-pub(super) struct CachedRecord {
+pub(crate) struct CachedRecord {
     pub(super) state: AnyState,
     history: History,
     version: Version,
 }
-
-/// A state to write, with its JSON.
-pub(super) struct NewState {
-    pub(super) json: String,
-    pub(super) state: AnyState,
-}
-
-/// Returns the state to write, or `None` to keep the record as it is.
-pub(super) type DecideState<'a> = dyn FnMut(Option<&CachedRecord>) -> Result<Option<NewState>> + Send + 'a;
 
 pub(super) struct UntypedRecord {
     pub(super) store: Store,
     pub(super) key: Key,
     /// See [`State::KIND`](super::State::KIND).
     pub(super) kind: &'static str,
-    pub(super) decode: fn(Value) -> Result<AnyState>,
+    decode: fn(Value) -> Result<AnyState>,
+    encode: fn(&AnyState) -> Result<String>,
     /// May be outdated. A write that is based on an outdated entry conflicts.
-    pub(super) cache: Mutex<Option<CachedRecord>>,
+    pub(super) cache: watch::Sender<Option<CachedRecord>>,
     /// `true` if the next change may create the record without a read. May be outdated, too.
     pub(super) was_absent: AtomicBool,
+    pub(super) queue: Queue,
 }
 
 /// The stored JSON object, without `format` and `kind`.
@@ -71,54 +65,37 @@ struct StoredRecord {
 }
 
 impl UntypedRecord {
+    pub(super) fn new(
+        store: Store,
+        key: Key,
+        kind: &'static str,
+        decode: fn(Value) -> Result<AnyState>,
+        encode: fn(&AnyState) -> Result<String>,
+    ) -> Self {
+        let (cache, was_absent, queue) = Default::default();
+        Self { store, key, kind, decode, encode, cache, was_absent, queue }
+    }
+
     /// Reads the record. Transient errors are retried for 10 s.
     pub(super) fn read(&self) -> BoxFuture<'_, Result<Option<CachedRecord>>> {
         Box::pin(retry_transient(self.store.environment(), || self.fetch()))
     }
 
-    /// Changes the record; see [`CasRecord::change`](super::CasRecord::change).
-    pub(super) fn change<'a>(&'a self, decide: &'a mut DecideState<'_>) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            let cached = self.cache.lock().clone();
-            let was_absent = self.was_absent.swap(false, Ordering::Relaxed);
-            if (cached.is_some() || was_absent) && self.try_change(cached, decide, true).await? {
-                return Ok(());
-            }
-            let backoff = Backoff::default();
-            for attempt in 0..backoff.max_attempts {
-                let current = self.read().await?;
-                if self.try_change(current, decide, false).await? {
-                    return Ok(());
-                }
-                if attempt > 0 {
-                    backoff.wait(attempt, self.store.environment()).await;
-                }
-            }
-            let message = "other processes kept changing the record; nothing was written, try again later";
-            Err(self.with_context(Error::conflict(message)))
-        })
+    /// Returns the last known record, or `Some(None)` once after a prefetch has found none.
+    pub(super) fn take_known(&self) -> Option<Option<CachedRecord>> {
+        let (cached, was_absent) =
+            (self.cache.borrow().clone(), self.was_absent.swap(false, Ordering::Relaxed));
+        (cached.is_some() || was_absent).then_some(cached)
     }
 
-    /// Makes one decision and writes its result. Returns `false` if the decision must be repeated
-    /// on a fresh record.
-    async fn try_change(
-        &self,
-        record: Option<CachedRecord>,
-        decide: &mut DecideState<'_>,
-        may_be_stale: bool,
-    ) -> Result<bool> {
-        let NewState { json, state } = match decide(record.as_ref()) {
-            Ok(None) | Err(_) if may_be_stale => return Ok(false),
-            Ok(None) => return Ok(true),
-            Ok(Some(new)) => new,
-            Err(error) => return Err(error),
-        };
+    /// Replaces `record`, or creates the record.
+    pub(super) async fn write(&self, record: Option<CachedRecord>, state: AnyState) -> Result<()> {
         let operation = self.store.environment().random_id();
         let history = match &record {
             Some(record) => record.history.successor(operation),
             None => History::first(operation),
         };
-        let bytes = self.encode(&json, &history)?;
+        let bytes = self.encode(&(self.encode)(&state)?, &history)?;
         let write = ConditionalWrite {
             store: &self.store,
             key: &self.key,
@@ -128,25 +105,18 @@ impl UntypedRecord {
             limit: None,
         };
         let history_of = |bytes: &Bytes| self.decode(bytes).map(|(_, history)| history);
-        match write.send(&|| Ok(CALL_WITHIN), &history_of).await {
-            Ok(Some(version)) => *self.cache.lock() = Some(CachedRecord { state, history, version }),
-            Ok(None) => *self.cache.lock() = None,
-            Err(error) => {
-                *self.cache.lock() = None;
-                if error.is_lost_race() {
-                    return Ok(false);
-                }
-                return Err(self.with_context(error));
-            }
-        }
-        Ok(true)
+        let written = write.send(&|| Ok(CALL_WITHIN), &history_of).await;
+        let version = written.as_ref().ok().cloned().flatten();
+        self.cache.send_replace(version.map(|version| CachedRecord { state, history, version }));
+        written.map(drop).map_err(|error| self.with_context(error))
     }
 
     /// Reads the record once and caches it.
     async fn fetch(&self) -> Result<Option<CachedRecord>> {
-        let cached = self.cache.lock().clone();
+        let cached = self.cache.borrow().clone();
+        let known = cached.as_ref().map(|cached| cached.version.clone());
         let mut options = GetOptions::default();
-        options.if_none_match = cached.as_ref().map(|cached| cached.version.clone());
+        options.if_none_match.clone_from(&known);
         let read = async {
             match self.store.adapter().get(&self.key, options).await? {
                 GetResult::NotFound => Ok(None),
@@ -160,7 +130,14 @@ impl UntypedRecord {
         };
         let read = read_with_timeout(&*self.store.environment().clock, CALL_WITHIN, Box::pin(read));
         let current = read.await.map_err(|error| self.with_context(error))?;
-        self.cache.lock().clone_from(&current);
+        self.cache.send_if_modified(|cached| {
+            // A write that has ended meanwhile can be newer than this read.
+            let is_latest = cached.as_ref().map(|cached| &cached.version) == known.as_ref();
+            if is_latest {
+                cached.clone_from(&current);
+            }
+            is_latest
+        });
         Ok(current)
     }
 
@@ -229,14 +206,9 @@ mod tests {
 
     #[test]
     fn record_format_matches_the_sample() {
-        let record = UntypedRecord {
-            store: Store::new(Memory::new()),
-            key: Key::new("k").unwrap(),
-            kind: "counter",
-            decode: |state| Ok(Arc::new(state)),
-            cache: Mutex::default(),
-            was_absent: AtomicBool::default(),
-        };
+        let (store, key) = (Store::new(Memory::new()), Key::new("k").unwrap());
+        let record =
+            UntypedRecord::new(store, key, "counter", |state| Ok(Arc::new(state)), |_| Ok(String::new()));
         let sample =
             r#"{"format":1,"kind":"counter","sequence":2,"op_id":"b","recent":["a"],"state":{"value":7}}"#;
         let history = History::first("a".into()).successor("b".into());

@@ -262,9 +262,6 @@ impl FencedStore {
 
     /// Reads the value, passes it to `decide`, and writes the result. Starts over if the record has
     /// changed meanwhile. Returns the value that is stored afterwards.
-    ///
-    /// A value that is kept is also written if it does not carry this fencing token yet. Otherwise
-    /// an older holder could still change it after this call has returned it.
     fn read_and_commit<'a>(
         &'a self,
         key: &'a Key,
@@ -272,22 +269,35 @@ impl FencedStore {
     ) -> BoxFuture<'a, Result<Option<Bytes>>> {
         Box::pin(async move {
             for _ in 0..MAX_ATTEMPTS {
-                let CurrentValue { base, value } = self.read_current(key).await?;
-                let is_sealed = self.is_sealed(base.as_ref());
-                let new = match decide(value.clone()) {
-                    Change::Keep if is_sealed => return Ok(value),
-                    Change::Keep => value,
-                    Change::Put(new) => Some(new),
-                    Change::Delete => None,
-                };
-                match self.commit(key, base, new.as_ref()).await {
-                    Ok(()) => return Ok(new),
+                let current = self.read_current(key).await?;
+                let change = decide(current.value.clone());
+                match self.commit_change(key, current, change).await {
                     Err(error) if error.is_lost_race() => {}
-                    Err(error) => return Err(error),
+                    stored => return stored,
                 }
             }
             Err(self.too_many_conflicts(key))
         })
+    }
+
+    /// Applies `change` to the value that was read, and returns the new one.
+    ///
+    /// A value that is kept is also written if it does not carry this fencing token yet. Otherwise
+    /// an older holder could still change it after this call has returned it.
+    pub(super) async fn commit_change(
+        &self,
+        key: &Key,
+        CurrentValue { base, value }: CurrentValue,
+        change: Change,
+    ) -> Result<Option<Bytes>> {
+        let is_sealed = self.is_sealed(base.as_ref());
+        let new = match change {
+            Change::Keep if is_sealed => return Ok(value),
+            Change::Keep => value,
+            Change::Put(new) => Some(new),
+            Change::Delete => None,
+        };
+        self.commit(key, base, new.as_ref()).await.map(|()| new)
     }
 
     /// Reads a record, and caches its version. Fails if it belongs to another lease or carries a

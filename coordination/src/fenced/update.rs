@@ -1,9 +1,9 @@
 //! Changes that depend on the current value, and values stored as JSON.
 
-use leasehold_core::{Bytes, Change, Error, IntoKey, Json, Result, apply_delta, versioned::change_json};
+use leasehold_core::{Bytes, Change, Error, IntoKey, Json, Key, Result, apply_delta, versioned::change_json};
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::store::FencedStore;
+use super::store::{FencedStore, MAX_ATTEMPTS};
 
 impl FencedStore {
     /// Reads a value, passes it to `change`, and writes the result. Starts over if the value has
@@ -59,6 +59,34 @@ impl FencedStore {
         };
         let stored = self.change(self.checked(key)?, decide).await?;
         failure.map_or(Ok(stored), Err)
+    }
+
+    /// Works like [`try_update`](FencedStore::try_update), but `change` can wait.
+    ///
+    /// The other writers of the key wait for it for up to two seconds.
+    ///
+    /// # Errors
+    /// As for [`try_update`](FencedStore::try_update).
+    pub async fn try_update_async<E: From<Error>, F: Future<Output = Result<Change, E>>>(
+        &self,
+        key: impl IntoKey,
+        mut change: impl FnMut(Option<Bytes>) -> F,
+    ) -> Result<Option<Bytes>, E> {
+        let key = self.checked(key)?;
+        let mut place = self.queues.enter(Key::from_stored(self.path(&key))?);
+        place.take_turn(self.clock()).await;
+        for _ in 0..MAX_ATTEMPTS {
+            let current = place.run(self.read_current(&key)).await?;
+            let (change, failure) = match change(current.value.clone()).await {
+                Ok(change) => (change, None),
+                Err(error) => (Change::Keep, Some(error)),
+            };
+            match place.run(self.commit_change(&key, current, change)).await {
+                Err(error) if error.is_lost_race() => {}
+                stored => return failure.map_or(Ok(stored?), Err),
+            }
+        }
+        Err(self.too_many_conflicts(&key).into())
     }
 
     /// Works like [`update`](FencedStore::update) for a value that is stored as JSON.

@@ -1,9 +1,9 @@
 //! Waits for one lock: enters the lock or its queue, removes crashed holders, and detects
 //! deadlocks.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, Either, select};
 use leasehold_core::{Capability, Error, Result, Routine};
 
 use super::{
@@ -15,27 +15,28 @@ use super::{
     mode::LockMode,
     owner::Owner,
     pace::Pace,
+    record::{LockRecord, lock_id},
     release::HeldClaim,
     session::Session,
     session_checks::{SessionChecks, sessions},
-    state::{Claim, ClaimStatus, LockState, MAX_CLAIMS, QueuePolicy},
+    state::{Claim, ClaimStatus, LockState, MAX_CLAIMS, QueuePolicy, SHORT_QUEUE},
 };
-use crate::{
-    Token, Wait,
-    cas_record::{CasRecord, Transition},
-    watch::DeadlineWaiter,
-};
+use crate::{Token, Wait, cas_record::Transition, watch::DeadlineWaiter};
 
 /// The time after which the reads of a waiter are [polls](Routine::Poll), unless the lock is busy.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
 /// The time that an owner waits before it checks for a deadlock, and between two checks.
 const DEADLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The time for which even a short request retries after conflicts, because its lock can be free.
+const MIN_COMPETITION: Duration = Duration::from_secs(1);
+
 /// The options of a request for one lock.
 #[derive(Debug)]
 pub(super) struct LockOptions {
     pub(super) inner: Arc<LocksInner>,
     pub(super) owner: Arc<Owner>,
+    pub(super) table: Option<Arc<str>>,
     pub(super) name: String,
     pub(super) mode: LockMode,
     pub(super) wait: Wait,
@@ -64,12 +65,19 @@ impl LockOptions {
 struct LockAcquisition {
     inner: Arc<LocksInner>,
     owner: Arc<Owner>,
+    /// The id of the lock.
     name: String,
     mode: LockMode,
     fair: bool,
     wait: Wait,
     waiter: DeadlineWaiter,
-    record: Arc<CasRecord<LockState>>,
+    record: LockRecord,
+    /// The time after which the request stops competing with other writers of the record.
+    give_up_at: Option<Duration>,
+    /// Whether the record has just been read, for the first request of a deferred client.
+    is_read: bool,
+    /// Whether the next round may use the state that another request has read or written.
+    may_use_known: bool,
     session: Arc<Session>,
     claim: Claim,
     /// `true` if the claim may be in the record, or may still be written by a delayed request.
@@ -90,7 +98,8 @@ struct LockAcquisition {
 impl LockAcquisition {
     /// Returns `None` if the request does not wait, and its first read shows that the lock is held.
     async fn start(options: LockOptions) -> Result<Option<Self>> {
-        let LockOptions { inner, owner, name, mode, wait, fair, max_observed_ttl } = options;
+        let LockOptions { inner, owner, table, name, mode, wait, fair, max_observed_ttl } = options;
+        let (name, is_read) = (lock_id(table.as_deref(), &name)?, !inner.leases.check().has_passed());
         let record = inner.record(&name)?;
         let store = inner.store();
         let mut checks = SessionChecks::new(inner.clone(), wait, max_observed_ttl);
@@ -108,6 +117,8 @@ impl LockAcquisition {
             shared: mode == LockMode::Shared,
         };
         let pace = inner.last_grant(&name).map_or(Pace::new(now), Pace::resume);
+        let give_up_at =
+            waiter.deadline().filter(|_| wait != Wait::Try).map(|it| it.max(now + MIN_COMPETITION));
         Ok(Some(Self {
             inner,
             owner,
@@ -117,6 +128,9 @@ impl LockAcquisition {
             wait,
             waiter,
             record,
+            give_up_at,
+            is_read,
+            may_use_known: false,
             session,
             claim,
             claim_may_exist: false,
@@ -158,6 +172,10 @@ impl LockAcquisition {
                 // Too many processes write the record. If the outcome of the write is unknown, the
                 // next attempt resolves it.
                 Err(error) if error.is_conflict() => match self.wait {
+                    // Other names in the record have caused the conflicts, so this one can be free.
+                    _ if self.waiter.is_over() && matches!(self.record, LockRecord::InTable(..)) => {
+                        return Err(error);
+                    }
                     Wait::Try if !self.claim_may_exist => return Ok(None),
                     Wait::Try => return Err(error),
                     _ if self.waiter.is_over() => return self.withdraw().await,
@@ -234,6 +252,9 @@ impl LockAcquisition {
             }
             None => self.pace.interval(state.status(&self.claim.id), now, poll),
         };
+        // A release in this process wakes the request, so it needs no frequent reads.
+        let is_local = state.is_held_by(&self.session.id);
+        let interval = if is_local { interval.max(poll) } else { interval };
         // The interval counts from the start of this round, so the checks do not extend it.
         let mut pause = interval.saturating_sub(now.saturating_sub(round_start)).max(interval / 10);
         // A request that was passed over leaves the first check to those in the queue.
@@ -242,11 +263,27 @@ impl LockAcquisition {
         for event in expiry.into_iter().chain(first_check) {
             pause = pause.min(event.saturating_sub(now));
         }
-        if backoff.is_some() {
-            self.waiter.sleep(pause).await;
-        } else {
-            self.waiter.pause_for(state.releases_before(&self.claim), pause).await;
-        }
+        let (claim, mut changes, mut has_changed) = (&self.claim, self.record.changes(), false);
+        let is_due = |known: &LockState| match known.status(&claim.id) {
+            ClaimStatus::Held(_) => true,
+            // Taking each free place at once would leave none to other processes.
+            ClaimStatus::Out => known.queue.len() < SHORT_QUEUE / 2,
+            ClaimStatus::Queued(_) => is_local && !known.is_held_by(&claim.session),
+        };
+        let woken = async {
+            while self.record.with_known(is_due) != Some(true) && changes.changed().await.is_ok() {
+                has_changed = true;
+            }
+        };
+        let timer = async {
+            match backoff {
+                _ if is_local => self.waiter.idle(pause).await,
+                Some(_) => self.waiter.sleep(pause).await,
+                None => drop(self.waiter.pause_for(state.releases_before(claim), pause).await),
+            }
+        };
+        let is_woken = matches!(select(pin!(woken), pin!(timer)).await, Either::Left(_));
+        self.may_use_known = is_woken || is_local && has_changed;
     }
 
     /// Opens a new session if the current one has ended. The claim starts over with a new ID.
@@ -269,28 +306,31 @@ impl LockAcquisition {
             _ if self.pace.is_overdue(self.now(), self.inner.ttl.poll()) => QueuePolicy::Overdue,
             (_, false) => QueuePolicy::IfShort,
         };
-        let could_exist = std::mem::replace(&mut self.claim_may_exist, true);
-        let (claim, permits) = (&self.claim, self.mode.permits());
         let expired = self.checks.expired.iter().map(|(session, _)| session);
-        let ended: Vec<&String> = expired.chain(&self.own_ended_sessions).collect();
-        let changed = self
-            .record
-            .change(|state| {
-                let before = state.clone();
-                for session in &ended {
-                    state.evict(session);
-                }
-                for id in self.inner.dropped_claims.ids(self.record.key()) {
-                    state.leave(&id);
-                }
-                let status = match state.has_other_kind(permits) {
-                    true => ClaimStatus::Out,
-                    false => state.enter(claim, permits, queue_policy)?,
-                };
-                let output = (status, state.clone());
-                Ok(if *state == before { Transition::Keep(output) } else { Transition::Write(output) })
-            })
-            .await;
+        let ended = Vec::from_iter(expired.chain(&self.own_ended_sessions).cloned());
+        let (claim, permits) = (self.claim.clone(), self.mode.permits());
+        let (dropped_claims, name) = (self.inner.dropped_claims.clone(), self.name.clone());
+        let enter = move |state: &mut LockState| {
+            let before = state.clone();
+            for id in dropped_claims.ids(&name) {
+                state.leave(&id);
+            }
+            let status = match state.has_other_kind(permits) {
+                true => ClaimStatus::Out,
+                false => state.enter(&claim, permits, queue_policy)?,
+            };
+            Ok(Transition::Keep((status, state.clone())).or_write(*state != before))
+        };
+        if std::mem::take(&mut self.may_use_known)
+            && ended.is_empty()
+            && let Some(Ok(Transition::Keep(known))) = self.record.with_known(|it| enter(&mut it.clone()))
+            && (known.0 != ClaimStatus::Out || !self.claim_may_exist)
+        {
+            return Ok(known);
+        }
+        let could_exist = std::mem::replace(&mut self.claim_may_exist, true);
+        let changed =
+            self.record.claim(ended, self.give_up_at, std::mem::take(&mut self.is_read), enter).await;
         self.claim_may_exist = match &changed {
             Ok((status, _)) => *status != ClaimStatus::Out,
             Err(error) => could_exist || error.is_indeterminate(),
@@ -311,12 +351,12 @@ impl LockAcquisition {
 
     /// Withdraws the claim after the time limit. Returns the lock if it was granted meanwhile.
     async fn withdraw(&mut self) -> Result<Option<Lock>> {
-        let (id, claim_may_exist) = (&self.claim.id, self.claim_may_exist);
+        let (id, claim_may_exist) = (self.claim.id.clone(), self.claim_may_exist);
         let status = self
             .record
-            .change(|state| match state.status(id) {
+            .change(move |state| match state.status(&id) {
                 ClaimStatus::Queued(_) => {
-                    state.leave(id);
+                    state.leave(&id);
                     Ok(Transition::Write(ClaimStatus::Out))
                 }
                 // A new version of the record makes a delayed write of the claim fail.
@@ -381,8 +421,13 @@ impl Drop for LockAcquisition {
         }
         let (inner, owner, name) = (self.inner.clone(), self.owner.clone(), self.name.clone());
         let (record, session, id) = (self.record.clone(), self.session.clone(), self.claim.id.clone());
-        let leave = |state: &mut LockState, id: &str| _ = state.leave(id);
-        let withdrawal = claim_may_exist.then(|| inner.dropped_claims.withdraw(record, session, id, leave));
+        let leave = move |id: String| -> BoxFuture<'static, _> {
+            let (record, leave) =
+                (record.clone(), move |state: &mut LockState| Ok(Transition::Write(state.leave(&id))));
+            Box::pin(async move { record.change(leave).await.map(drop) })
+        };
+        let withdrawal =
+            claim_may_exist.then(|| inner.dropped_claims.withdraw(name.clone(), session, id, leave));
         let leases = self.inner.leases.clone();
         let pending = self.inner.pending_release();
         // If the thread cannot be started, the claim ends with the session.

@@ -4,16 +4,16 @@ use std::{future::IntoFuture, marker::PhantomData, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use leasehold_core::{Error, Key, Result};
-use serde::{Deserialize, Serialize};
 
 use super::{
+    barrier_state::{Arrival, BarrierState},
     inner::LocksInner,
     session::{self, ExpiredSessions, Session},
     state::MAX_CLAIMS,
 };
 use crate::{
     Wait,
-    cas_record::{CasRecord, State, Transition},
+    cas_record::{CasRecord, ChangeOptions, Transition},
     node::check_name,
     wait::without_limit,
     watch::DeadlineWaiter,
@@ -105,6 +105,7 @@ impl BarrierOptions {
             let store = self.inner.store().clone();
             let key = Key::new(format!("_cluster/barriers/{}", self.name))?;
             let mut waiter = DeadlineWaiter::of_key(&store, &key, self.wait);
+            let record = self.inner.barriers.get(&store, key);
             let mut task = BarrierTask {
                 session: waiter.retry(|| self.inner.session()).await?,
                 arrival: Arrival {
@@ -113,7 +114,7 @@ impl BarrierOptions {
                     session: String::new(),
                 },
                 inner: self.inner,
-                record: Arc::new(CasRecord::new(store, key)),
+                record,
                 parties: self.parties,
                 expired_sessions: Vec::new(),
                 ended_sessions: Vec::new(),
@@ -131,68 +132,6 @@ impl BarrierOptions {
     }
 }
 
-/// The stored state of a barrier.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-struct BarrierState {
-    parties: u32,
-    /// The number of times that the barrier has opened.
-    generation: u64,
-    arrived: Vec<Arrival>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-struct Arrival {
-    id: String,
-    node: String,
-    session: String,
-}
-
-impl State for BarrierState {
-    const KIND: &'static str = "barrier";
-
-    fn check(&self) -> Result<(), &'static str> {
-        if self.generation == u64::MAX {
-            return Err("no generation is left");
-        }
-        let full = self.parties > 0 && self.arrived.len() >= self.parties as usize;
-        if full { Err("all parties have arrived, but it did not open") } else { Ok(()) }
-    }
-}
-
-impl BarrierState {
-    /// Adds `arrival` and opens the barrier if it is the last one. Returns the generation to wait
-    /// for.
-    fn arrive(&mut self, arrival: &Arrival, parties: u32) -> Result<u64> {
-        if self.parties != parties {
-            if !self.arrived.is_empty() {
-                return Err(Error::invalid_input(format!(
-                    "it is in use for {} parties, but was requested for {parties}; use one number, \
-                     or another name",
-                    self.parties
-                )));
-            }
-            self.parties = parties;
-        }
-        let next = self.generation + 1;
-        if !self.arrived.iter().any(|other| other.id == arrival.id) {
-            self.arrived.push(arrival.clone());
-        }
-        if self.arrived.len() >= parties as usize {
-            self.generation = next;
-            self.arrived.clear();
-        }
-        Ok(next)
-    }
-
-    fn leave(&mut self, id: &str) {
-        self.arrived.retain(|arrival| arrival.id != id);
-    }
-
-    fn remove_sessions(&mut self, sessions: &[String]) {
-        self.arrived.retain(|arrival| !sessions.contains(&arrival.session));
-    }
-}
-
 enum WaitResult {
     Opened,
     TimedOut,
@@ -203,7 +142,7 @@ enum WaitResult {
 /// A party that has arrived. Dropping it withdraws the arrival in the background.
 struct BarrierTask {
     inner: Arc<LocksInner>,
-    record: Arc<CasRecord<BarrierState>>,
+    record: CasRecord<BarrierState>,
     session: Arc<Session>,
     arrival: Arrival,
     parties: u32,
@@ -216,6 +155,11 @@ struct BarrierTask {
 }
 
 impl BarrierTask {
+    /// Returns the name of the barrier among the dropped claims. No lock starts with a slash.
+    fn place(&self) -> String {
+        format!("/{}", self.record.key())
+    }
+
     /// Arrives with a new ID, under a new session if the last one has ended.
     async fn arrive(&mut self, waiter: &DeadlineWaiter) -> Result<u64> {
         if self.session.validity().end_reason().is_some() {
@@ -225,14 +169,16 @@ impl BarrierTask {
         self.arrival.session.clone_from(&self.session.id);
         self.arrival.id = self.inner.store().environment().random_id();
         self.may_be_arrived = true;
-        let (arrival, parties, ended) = (&self.arrival, self.parties, &self.ended_sessions);
+        let (arrival, parties, ended) = (self.arrival.clone(), self.parties, self.ended_sessions.clone());
+        let (dropped_claims, place) = (self.inner.dropped_claims.clone(), self.place());
+        let arrive = move |barrier: &mut BarrierState| {
+            barrier.remove_sessions(&ended);
+            dropped_claims.ids(&place).iter().for_each(|id| barrier.leave(id));
+            barrier.arrive(&arrival, parties).map(Transition::Write)
+        };
+        let options = ChangeOptions { reads_first: true, deadline: None };
         loop {
-            let arrived = self.record.change(|barrier| {
-                barrier.remove_sessions(ended);
-                self.inner.dropped_claims.ids(self.record.key()).iter().for_each(|id| barrier.leave(id));
-                barrier.arrive(arrival, parties).map(Transition::Write)
-            });
-            match arrived.await {
+            match self.record.change_together(options, arrive.clone()).await {
                 // Many parties arrive at the same time. Each conflict means that another one has.
                 Err(error) if error.is_lost_race() && !waiter.is_over() => {}
                 result => return result,
@@ -268,12 +214,12 @@ impl BarrierTask {
 
     /// Removes the arrivals of ended sessions, and returns the current state.
     async fn remove_ended_sessions(&mut self) -> Result<BarrierState> {
-        let ended = &self.ended_sessions;
+        let ended = self.ended_sessions.clone();
         let barrier = self
             .record
-            .change(|barrier| {
+            .change_together(ChangeOptions::default(), move |barrier| {
                 let count = barrier.arrived.len();
-                barrier.remove_sessions(ended);
+                barrier.remove_sessions(&ended);
                 let new = barrier.clone();
                 let changed = new.arrived.len() != count;
                 Ok(if changed { Transition::Write(new) } else { Transition::Keep(new) })
@@ -302,12 +248,12 @@ impl BarrierTask {
 
     /// Withdraws the arrival after the time limit. Returns whether the barrier has opened before.
     async fn withdraw(&mut self, generation: u64) -> Result<bool> {
-        let id = &self.arrival.id;
+        let id = self.arrival.id.clone();
         let opened = self
             .record
-            .change(|barrier| {
+            .change_together(ChangeOptions::default(), move |barrier| {
                 let opened = barrier.generation >= generation;
-                barrier.leave(id);
+                barrier.leave(&id);
                 Ok(if opened { Transition::Keep(true) } else { Transition::Write(false) })
             })
             .await?;
@@ -323,7 +269,15 @@ impl Drop for BarrierTask {
             return;
         }
         let (record, id, session) = (self.record.clone(), self.arrival.id.clone(), self.session.clone());
-        let withdrawal = self.inner.dropped_claims.withdraw(record, session, id, BarrierState::leave);
+        let leave = move |id: String| -> BoxFuture<'static, _> {
+            let record = record.clone();
+            let leave = move |barrier: &mut BarrierState| {
+                barrier.leave(&id);
+                Ok(Transition::Write(()))
+            };
+            Box::pin(async move { record.change_together(ChangeOptions::default(), leave).await })
+        };
+        let withdrawal = self.inner.dropped_claims.withdraw(self.place(), session, id, leave);
         // If the thread cannot be started, the arrival ends with the session.
         let _ = self.inner.leases.in_background(withdrawal);
     }

@@ -33,12 +33,8 @@ pub(super) async fn break_lock(inner: &Arc<LocksInner>, name: &str, wait: Wait) 
             waiter.pause(inner.ttl.poll()).await;
         }
     }
-    record
-        .change(|state| {
-            seized.iter().for_each(|session| state.evict(&session.id));
-            Ok(Transition::Write(()))
-        })
-        .await?;
+    let ended = seized.iter().map(|session| session.id.clone()).collect();
+    record.claim(ended, None, true, |_| Ok(Transition::Write(()))).await?;
     for session in seized {
         session.delete(inner.pending_release());
     }

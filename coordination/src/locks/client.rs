@@ -2,7 +2,7 @@
 
 use std::{fmt, future::IntoFuture, sync::Arc};
 
-use futures_util::{StreamExt, future::BoxFuture};
+use futures_util::{StreamExt, TryStreamExt, future::BoxFuture, stream};
 use leasehold_core::{BoxStream, Entry, Result, Store};
 
 use super::{
@@ -12,9 +12,11 @@ use super::{
     mode::LockMode,
     multi_request::MultiLockRequest,
     owner::Owner,
+    record::{lock_id, table_folder},
     request::LockRequest,
     session,
-    state::LockState,
+    state::{LockState, TABLES},
+    table_scan::MAX_CONCURRENT_RECORDS,
     view::{LockView, Participant, SessionView},
 };
 use crate::{Leases, Node, Ttl, Wait, call::listed, lease::PREFIX};
@@ -54,6 +56,7 @@ pub struct Locks {
     inner: Arc<LocksInner>,
     /// `None` if each request has its own owner.
     owner: Option<Arc<Owner>>,
+    table: Option<Arc<str>>,
 }
 
 /// A request to connect to the locks of a store, created by [`Locks::connect`]. Awaiting it returns
@@ -117,7 +120,7 @@ impl IntoFuture for Connect {
             if !self.lazily {
                 inner.session().await?;
             }
-            Ok(Locks { inner, owner: None })
+            Ok(Locks { inner, owner: None, table: None })
         })
     }
 }
@@ -181,7 +184,7 @@ impl Locks {
         // One owner for all locks, because deadlocks are only found between owners.
         let owner = self.owner.clone().unwrap_or_else(|| self.new_owner());
         let names = names.into_iter().map(|name| name.as_ref().to_owned()).collect();
-        MultiLockRequest::new(self.inner.clone(), owner, names)
+        MultiLockRequest::new(self.inner.clone(), owner, self.table.clone(), names)
     }
 
     /// Waits at a barrier until `parties` processes or tasks have arrived.
@@ -189,6 +192,39 @@ impl Locks {
     /// `name` is a key of up to 128 bytes, and `parties` is between 1 and 1,000.
     pub fn barrier(&self, name: impl AsRef<str>, parties: u32) -> BarrierRequest {
         BarrierRequest::new(self.inner.clone(), name.as_ref(), parties)
+    }
+
+    /// Returns the same client for the locks in the table `name`, which leave no record behind.
+    ///
+    /// Use a table to lock what your data names, such as an order. It has at most 1,024 records,
+    /// and a hash of the lock's name selects one. A free name has no entry there. The locks work
+    /// like plain ones, and two names never exclude each other. The fencing tokens of each name
+    /// grow.
+    ///
+    /// `name` has up to 128 bytes and no `/`; otherwise each request fails. A lock in a table and a
+    /// plain lock of the same name are different locks, also in fenced values. Barriers are in no
+    /// table.
+    ///
+    /// # Limits
+    /// A record has up to 2,048 holders and requests of all its names. Further requests wait.
+    ///
+    /// # Cost
+    /// One read and one put for a free lock, and one put for its release.
+    ///
+    /// # Examples
+    /// ```
+    /// # use leasehold_coordination::{Locks, Node};
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold_core::Result<()> {
+    /// # let store = leasehold_core::Store::new(leasehold_memory::Memory::new());
+    /// let orders = Locks::connect(store, Node::new("node-1")?).await?.table("orders");
+    /// let lock = orders.exclusive("4711").await?;
+    /// assert!(orders.exclusive("4711").try_now().await?.is_none());
+    /// lock.release().await
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn table(&self, name: impl AsRef<str>) -> Self {
+        Self { table: Some(name.as_ref().into()), ..self.clone() }
     }
 
     /// Returns the same locks for a new owner, whose requests take part in deadlock detection.
@@ -224,17 +260,29 @@ impl Locks {
     }
 
     fn with_owner(&self, owner: Arc<Owner>) -> Self {
-        Self { inner: self.inner.clone(), owner: Some(owner) }
+        Self { owner: Some(owner), ..self.clone() }
     }
 
     /// Lists the names of all locks and [`Leases`] that were ever requested, in byte order.
+    ///
+    /// For a [table](Self::table), it lists the names that are held or awaited, in any order.
     ///
     /// # Errors
     /// Any error of the store.
     ///
     /// # Cost
-    /// One list.
+    /// One list. For a table, one read of each record, too.
     pub fn names(&self) -> BoxStream<'static, Result<String>> {
+        if let Some(table) = &self.table {
+            let (inner, records) =
+                (self.inner.clone(), table_folder(table).map(|it| self.inner.table_records(&it)));
+            let reads = stream::iter([records]).try_flatten().map_ok(move |record| {
+                let inner = inner.clone();
+                async move { inner.read_table_record(&record).await }
+            });
+            let names = |locks: Vec<LockView>| stream::iter(locks).map(|lock| Ok(lock.name));
+            return reads.try_buffered(MAX_CONCURRENT_RECORDS).map_ok(names).try_flatten().boxed();
+        }
         let entries = listed(self.inner.store(), &format!("{PREFIX}/"));
         let name = |entry: Entry| {
             let name = entry.key.as_str().strip_prefix(PREFIX)?.strip_prefix('/')?;
@@ -243,7 +291,8 @@ impl Locks {
         entries.filter_map(move |entry| std::future::ready(entry.map(name).transpose())).boxed()
     }
 
-    /// Reads the holders and the queue of a lock. Returns `None` if the lock was never requested.
+    /// Reads the holders and the queue of a lock. Returns `None` if the lock was never requested,
+    /// or is free in a table.
     ///
     /// Use it to display the lock, not to decide: the state may change at any time.
     ///
@@ -255,9 +304,8 @@ impl Locks {
     /// # Cost
     /// One read.
     pub async fn observe(&self, name: impl AsRef<str> + Send) -> Result<Option<LockView>> {
-        let record = self.inner.record(name.as_ref())?;
-        let state = record.read().await?;
-        Ok((state != LockState::default()).then(|| LockView::new(name.as_ref(), &state)))
+        let record = self.inner.record(&lock_id(self.table.as_deref(), name.as_ref())?)?;
+        Ok(self.view(name.as_ref(), &record.read().await?))
     }
 
     /// Reads the state of a holder's session. Returns `None` if the session has ended.
@@ -299,6 +347,21 @@ impl Locks {
         session::remove_if_expired(&self.inner.leases, id, self.inner.ttl).await
     }
 
+    /// Removes the dead holders from all [tables](Self::table), and returns the number of records
+    /// that had any.
+    ///
+    /// They block nothing, but stay until a request needs their names. Call it after
+    /// [`remove_session`](Self::remove_session), because it does not wait for a session to expire.
+    ///
+    /// # Errors
+    /// Any error of the store.
+    ///
+    /// # Cost
+    /// One list, one read for each record and each session, and one put for each changed record.
+    pub async fn clean_tables(&self) -> Result<u64> {
+        self.inner.clean_tables().await
+    }
+
     /// Takes a lock away from its holders, so that the next request can acquire it. Returns the
     /// state of the lock before, or `None` if it was never requested.
     ///
@@ -320,8 +383,8 @@ impl Locks {
     /// # Cost
     /// Two reads and two conditional puts, and one of each for every other holder.
     pub async fn break_lock(&self, name: impl AsRef<str> + Send, wait: Wait) -> Result<Option<LockView>> {
-        let state = break_lock(&self.inner, name.as_ref(), wait).await?;
-        Ok((state != LockState::default()).then(|| LockView::new(name.as_ref(), &state)))
+        let id = lock_id(self.table.as_deref(), name.as_ref())?;
+        Ok(self.view(name.as_ref(), &break_lock(&self.inner, &id, wait).await?))
     }
 
     /// Closes the session and thereby releases all locks. Await it before the process exits.
@@ -339,9 +402,13 @@ impl Locks {
         self.inner.close().await
     }
 
+    fn view(&self, name: &str, state: &LockState) -> Option<LockView> {
+        (*state != LockState::default()).then(|| LockView::new(self.table.as_deref(), name, state))
+    }
+
     fn request(&self, name: &str, mode: LockMode) -> LockRequest {
         let owner = self.owner.clone().unwrap_or_else(|| self.new_owner());
-        LockRequest::new(self.inner.clone(), owner, name, mode)
+        LockRequest::new(self.inner.clone(), owner, self.table.clone(), name, mode)
     }
 }
 
@@ -349,4 +416,17 @@ impl fmt::Debug for Locks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Locks({} as {})", self.inner.store(), self.node())
     }
+}
+
+/// Lists the records of all tables, for [`read_table_record`].
+pub fn table_records(locks: &Locks) -> BoxStream<'static, Result<String>> {
+    locks.inner.table_records(TABLES)
+}
+
+/// Returns the locks that are held or awaited in one record of a table.
+///
+/// # Errors
+/// `Corrupt` if the record is damaged, and the errors of the store.
+pub async fn read_table_record(locks: &Locks, record: &str) -> Result<Vec<LockView>> {
+    locks.inner.read_table_record(record).await
 }

@@ -33,7 +33,7 @@ impl OwnLockWarning {
     pub(super) fn check(&mut self, lock: &str, state: &LockState, own_session: &str, now: Duration) {
         self.unchanged.take_if(|(token, _)| *token != state.token);
         let (_, since) = *self.unchanged.get_or_insert((state.token, now));
-        let is_own = state.holders.iter().all(|holder| holder.claim.session == own_session);
+        let is_own = state.is_held_by(own_session);
         if is_own && !self.is_logged && now.saturating_sub(since) >= OWN_LOCK_WARNING_DELAY {
             self.is_logged = true;
             tracing::warn!(
@@ -59,20 +59,11 @@ pub(super) async fn store_wait(inner: &LocksInner, owner: &Owner, update: WaitUp
     if !matches!(update, WaitUpdate::Continues(_)) {
         let held = owner.held.lock().clone();
         for (claim, name) in &held {
-            let changed = change_lock(inner, name, |state| match update {
-                WaitUpdate::Started(lock) | WaitUpdate::Continues(lock) => state.set_waiting(claim, lock),
-                // The owner can wait for another lock by now.
-                WaitUpdate::Ended(lock) => state.remove_wait(claim, lock),
-            });
-            changed.await?;
+            change_wait(inner, name, claim, update, LockState::set_waiting).await?;
         }
     }
     for (claim, name) in &owner.inherited {
-        let changed = change_lock(inner, name, |state| match update {
-            WaitUpdate::Started(lock) | WaitUpdate::Continues(lock) => state.add_child_wait(claim, lock),
-            WaitUpdate::Ended(lock) => state.remove_wait(claim, lock),
-        });
-        match changed.await {
+        match change_wait(inner, name, claim, update, LockState::add_child_wait).await {
             // In another store the name may belong to something else. There is nothing to update.
             Err(error) if !may_recover(&error) => {}
             result => result?,
@@ -81,10 +72,23 @@ pub(super) async fn store_wait(inner: &LocksInner, owner: &Owner, update: WaitUp
     Ok(())
 }
 
-async fn change_lock(inner: &LocksInner, name: &str, change: impl Fn(&mut LockState) + Sync) -> Result<()> {
-    let transition = |state: &mut LockState| {
+/// Stores `update` for the holder `claim` of the lock `name`. `add` stores a wait.
+async fn change_wait(
+    inner: &LocksInner,
+    name: &str,
+    claim: &str,
+    update: WaitUpdate<'_>,
+    add: fn(&mut LockState, &str, &str),
+) -> Result<()> {
+    let (change, lock) = match update {
+        WaitUpdate::Started(lock) | WaitUpdate::Continues(lock) => (add, lock),
+        // The owner can wait for another lock by now.
+        WaitUpdate::Ended(lock) => (LockState::remove_wait as _, lock),
+    };
+    let (claim, lock) = (claim.to_owned(), lock.to_owned());
+    let transition = move |state: &mut LockState| {
         let before = state.clone();
-        change(state);
+        change(state, &claim, &lock);
         Ok(if *state == before { Transition::Keep(()) } else { Transition::Write(()) })
     };
     inner.record(name)?.change(transition).await

@@ -6,17 +6,17 @@ use leasehold_core::Result;
 use super::{
     inner::LocksInner,
     mode::LockMode,
+    record::LockRecord,
     session_checks::{SessionChecks, sessions},
-    state::LockState,
 };
-use crate::{Wait, cas_record::CasRecord};
+use crate::Wait;
 
 /// Reads the lock if the store is not checked yet, and returns whether the request continues.
 ///
 /// Returns `false` if the lock is held and the request does not wait. Nothing was written then.
 pub(super) async fn first_read(
     inner: &LocksInner,
-    record: &CasRecord<LockState>,
+    record: &LockRecord,
     mode: LockMode,
     wait: Wait,
     checks: &mut SessionChecks,

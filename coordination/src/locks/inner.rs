@@ -3,22 +3,28 @@
 use std::{collections::HashMap, fmt, pin::pin, sync::Arc};
 
 use futures_util::future::join;
-use leasehold_core::{Error, Key, Result, Store};
+use leasehold_core::{Key, Result, Store};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::{dropped_claims::DroppedClaims, pace::LastGrant, session::Session, state::LockState};
+use super::{
+    barrier_state::BarrierState,
+    dropped_claims::DroppedClaims,
+    pace::LastGrant,
+    record::{LockRecord, record_key, split_id},
+    session::Session,
+    state::LockState,
+    table::TableState,
+};
 use crate::{
     Leases, Ttl,
     call::{CALL_WITHIN, within},
-    cas_record::CasRecord,
-    lease::{CountDeletion, PREFIX},
-    node::check_name,
+    cas_record::{CasRecord, State},
+    lease::CountDeletion,
     request_limit::{MIN_REQUESTS, RequestLimit},
 };
 
-/// The maximum number of cached records. Beyond it the cache is cleared, which costs one read for
-/// each.
+/// The number of cached records at which the unused ones are dropped. That costs one read for each.
 const MAX_RECORDS: usize = 4096;
 
 pub(super) struct LocksInner {
@@ -33,13 +39,28 @@ pub(super) struct LocksInner {
     pub(super) dropped_claims: DroppedClaims,
     /// The number of releases that run in the background.
     pending_releases: Arc<watch::Sender<usize>>,
-    records: Mutex<HashMap<String, KnownLock>>,
+    locks: Records<LockState>,
+    tables: Records<TableState>,
+    pub(super) barriers: Records<BarrierState>,
+    /// By the ids of the locks.
+    last_grants: Mutex<HashMap<String, LastGrant>>,
 }
 
-/// The state of a lock that outlasts a request.
-struct KnownLock {
-    record: Arc<CasRecord<LockState>>,
-    last_grant: Option<LastGrant>,
+/// The records of one kind, which all requests share.
+#[derive(Default)]
+pub(super) struct Records<S>(Mutex<HashMap<Key, CasRecord<S>>>);
+
+impl<S: State> Records<S> {
+    pub(super) fn get(&self, store: &Store, key: Key) -> CasRecord<S> {
+        let mut records = self.0.lock();
+        if let Some(record) = records.get(&key) {
+            return record.clone();
+        }
+        if records.len().is_multiple_of(MAX_RECORDS) {
+            records.retain(|_, record| record.is_shared());
+        }
+        records.entry(key.clone()).or_insert(CasRecord::new(store.clone(), key)).clone()
+    }
 }
 
 impl LocksInner {
@@ -52,7 +73,10 @@ impl LocksInner {
             opening: tokio::sync::Mutex::default(),
             dropped_claims: DroppedClaims::default(),
             pending_releases: Arc::default(),
-            records: Mutex::default(),
+            locks: Records::default(),
+            tables: Records::default(),
+            barriers: Records::default(),
+            last_grants: Mutex::default(),
         }
     }
 
@@ -137,43 +161,30 @@ impl LocksInner {
         Box::new(move || Box::new(PendingRelease::new(&pending)))
     }
 
-    /// Returns the record of the lock `name`.
+    /// Returns the record of the lock `id`.
     ///
     /// # Errors
-    /// `InvalidInput` if the name is not valid.
-    pub(super) fn record(&self, name: &str) -> Result<Arc<CasRecord<LockState>>> {
-        let mut records = self.records.lock();
-        if let Some(known) = records.get(name) {
-            return Ok(known.record.clone());
-        }
-        let record = Arc::new(CasRecord::new(self.store().clone(), lock_key(name)?));
-        if records.len() >= MAX_RECORDS {
-            records.clear();
-        }
-        records.insert(name.to_owned(), KnownLock { record: record.clone(), last_grant: None });
-        Ok(record)
+    /// `InvalidInput` if the id is not valid.
+    pub(super) fn record(&self, id: &str) -> Result<LockRecord> {
+        let (store, key) = (self.store(), record_key(id)?);
+        Ok(match split_id(id) {
+            (Some(_), name) => LockRecord::InTable(self.tables.get(store, key), name.into()),
+            (None, _) => LockRecord::Plain(self.locks.get(store, key)),
+        })
     }
 
-    /// Returns the last grant of the lock `name` that an earlier request has seen.
-    pub(super) fn last_grant(&self, name: &str) -> Option<LastGrant> {
-        self.records.lock().get(name)?.last_grant
+    /// Returns the last grant of the lock `id` that an earlier request has seen.
+    pub(super) fn last_grant(&self, id: &str) -> Option<LastGrant> {
+        self.last_grants.lock().get(id).copied()
     }
 
-    pub(super) fn set_last_grant(&self, name: &str, grant: LastGrant) {
-        if let Some(known) = self.records.lock().get_mut(name) {
-            known.last_grant = Some(grant);
+    pub(super) fn set_last_grant(&self, id: &str, grant: LastGrant) {
+        let mut grants = self.last_grants.lock();
+        if grants.len() >= MAX_RECORDS && !grants.contains_key(id) {
+            grants.clear();
         }
+        grants.insert(id.to_owned(), grant);
     }
-}
-
-fn lock_key(name: &str) -> Result<Key> {
-    check_name("a lock", name)?;
-    if name.starts_with('.') {
-        return Err(Error::invalid_input(format!(
-            "{name:?} is not a lock: names that begin with a dot are reserved"
-        )));
-    }
-    Key::new(format!("{PREFIX}/{name}"))
 }
 
 impl fmt::Debug for LocksInner {

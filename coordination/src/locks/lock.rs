@@ -7,13 +7,14 @@ use std::{
     time::Duration,
 };
 
-use leasehold_core::{Error, Result, Store};
+use leasehold_core::{Error, ErrorKind, Result, Store};
 
-use super::release::HeldClaim;
+use super::{record::split_id, release::HeldClaim};
 use crate::{
     EndReason, FencedStore, Token,
     fenced::{CellCache, DEFAULT_MAX_CELL_BYTES, OwnedCells},
     lease::validity::Validity,
+    periodic_run::{PeriodicRun, RunStart},
 };
 
 /// A lock that this process holds: exclusive, shared, or one permit of a semaphore.
@@ -32,7 +33,8 @@ use crate::{
 pub struct Lock {
     /// `None` after the lock was released.
     claim: Option<HeldClaim>,
-    name: String,
+    /// The name, after the table if it has one.
+    id: String,
     token: Token,
     exclusive: bool,
     validity: Arc<Validity>,
@@ -41,11 +43,11 @@ pub struct Lock {
 }
 
 impl Lock {
-    pub(super) fn new(claim: HeldClaim, name: &str, token: Token, exclusive: bool) -> Self {
-        claim.owner.held.lock().insert(claim.id.clone(), name.to_owned());
+    pub(super) fn new(claim: HeldClaim, id: &str, token: Token, exclusive: bool) -> Self {
+        claim.owner.held.lock().insert(claim.id.clone(), id.to_owned());
         claim.session.held_locks.fetch_add(1, Ordering::Relaxed);
         Self {
-            name: name.to_owned(),
+            id: id.to_owned(),
             token,
             exclusive,
             validity: Arc::new(Validity::within(claim.session.validity().clone())),
@@ -61,7 +63,12 @@ impl Lock {
 
     /// Returns the name of the lock.
     pub fn name(&self) -> &str {
-        &self.name
+        split_id(&self.id).1
+    }
+
+    /// Returns the [table](crate::Locks::table) of the lock, or `None` for a plain lock.
+    pub fn table(&self) -> Option<&str> {
+        split_id(&self.id).0
     }
 
     /// Returns the fencing token. It is greater than the token of every earlier holder.
@@ -117,16 +124,73 @@ impl Lock {
     /// conditional. See [`FencedStore`] for what it guarantees.
     ///
     /// # Errors
-    /// [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) for a shared lock and a semaphore.
+    /// [`InvalidInput`](ErrorKind::InvalidInput) for a shared lock and a semaphore.
     /// They have several holders at a time, which would reject each other's writes.
     pub fn fenced(&self, store: Store) -> Result<FencedStore> {
         if !self.exclusive {
             return Err(Error::invalid_input(format!(
                 "the lock {:?} can have several holders, which would fence each other; use an exclusive lock",
-                self.name
+                self.id
             )));
         }
-        Ok(FencedStore::new(store, &self.name, self.token, Arc::clone(&self.validity), &self.cells))
+        Ok(FencedStore::new(store, &self.id, self.token, Arc::clone(&self.validity), &self.cells))
+    }
+
+    /// Runs `job` unless it has succeeded in the last `period`, on any machine.
+    ///
+    /// Returns `None` if it is not due. It uses the record of `leasehold lock --once-per`, so a
+    /// program and a cron line can share a job. A run that fails does not count. A run can start up
+    /// to 10 % early, and the clocks of the store and of the machines must both show that it is due.
+    ///
+    /// # Errors
+    /// - The error of `job`.
+    /// - [`Fenced`](ErrorKind::Fenced) if the lock ends during `job`, which is then cancelled.
+    /// - [`InvalidInput`](ErrorKind::InvalidInput) unless the lock is plain and exclusive.
+    /// - The error of the store. If the job has run, another machine may repeat it.
+    ///
+    /// # Cost
+    /// Up to three reads, and one put after a run.
+    ///
+    /// # Examples
+    /// ```
+    /// # use std::time::Duration;
+    /// # use leasehold_coordination::{Locks, Node};
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold_core::Result<()> {
+    /// # let store = leasehold_core::Store::new(leasehold_memory::Memory::new());
+    /// # let locks = Locks::connect(store.clone(), Node::new("node-1")?).await?;
+    /// let (lock, day) = (locks.exclusive("report").await?, Duration::from_secs(24 * 3600));
+    /// let report = async || store.put("report", "42 rows").await;
+    /// assert!(lock.once_per(day, report()).await?.is_some());
+    /// assert!(lock.once_per(day, report()).await?.is_none());
+    /// lock.release().await
+    /// # }
+    /// ```
+    pub async fn once_per<T, E: From<Error>>(
+        &self,
+        period: Duration,
+        job: impl Future<Output = Result<T, E>>,
+    ) -> Result<Option<T>, E> {
+        let Some(claim) = self.claim.as_ref().filter(|_| self.exclusive && self.table().is_none()) else {
+            let message = "a periodic job needs one holder and a lasting record; use a plain, exclusive lock";
+            return Err(Error::invalid_input(message).into());
+        };
+        let run = async {
+            let (store, node) = (claim.inner.store(), claim.inner.leases.node().name());
+            let RunStart::Due(run) = PeriodicRun::start(store, &self.id, node, period).await? else {
+                return Ok(None);
+            };
+            let output = job.await?;
+            run.succeeded().await?;
+            Ok(Some(output))
+        };
+        tokio::select! {
+            biased;
+            reason = self.ended() => {
+                let message = format!("the lock {:?} has ended: {reason}; another machine runs the job", self.id);
+                Err(Error::new(ErrorKind::Fenced, message).into())
+            }
+            output = run => output,
+        }
     }
 
     /// Releases the lock. The next request in the queue then holds it immediately.
@@ -136,7 +200,7 @@ impl Lock {
     /// session ends.
     ///
     /// # Errors
-    /// - [`Fenced`](leasehold_core::ErrorKind::Fenced) if another process has taken the lock away.
+    /// - [`Fenced`](ErrorKind::Fenced) if another process has taken the lock away.
     ///   If the lock has only expired, and has had no other holder, the release succeeds.
     /// - Any error of the store. The lock is then free after the session's time to live.
     ///
@@ -166,7 +230,7 @@ impl Drop for Lock {
 impl fmt::Debug for Lock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Lock")
-            .field("name", &self.name)
+            .field("name", &self.id)
             .field("token", &self.token.get())
             .field("exclusive", &self.exclusive)
             .field("remaining", &self.remaining())

@@ -5,7 +5,9 @@ use std::{future::IntoFuture, marker::PhantomData, sync::Arc, time::Duration};
 use futures_util::future::BoxFuture;
 use leasehold_core::Result;
 
-use super::{acquisition::LockOptions, inner::LocksInner, lock::Lock, mode::LockMode, owner::Owner};
+use super::{
+    acquisition::LockOptions, inner::LocksInner, lock::Lock, mode::LockMode, owner::Owner, record::lock_id,
+};
 use crate::{Wait, wait::without_limit};
 
 /// A request for several exclusive locks at once, created by [`Locks::all`](crate::Locks::all).
@@ -50,6 +52,7 @@ pub struct MultiLockRequest<T = Vec<Lock>> {
 struct MultiLockOptions {
     inner: Arc<LocksInner>,
     owner: Arc<Owner>,
+    table: Option<Arc<str>>,
     names: Vec<String>,
     wait: Wait,
     fair: bool,
@@ -57,10 +60,16 @@ struct MultiLockOptions {
 }
 
 impl MultiLockRequest {
-    pub(super) fn new(inner: Arc<LocksInner>, owner: Arc<Owner>, names: Vec<String>) -> Self {
+    pub(super) fn new(
+        inner: Arc<LocksInner>,
+        owner: Arc<Owner>,
+        table: Option<Arc<str>>,
+        names: Vec<String>,
+    ) -> Self {
         let options = MultiLockOptions {
             inner,
             owner,
+            table,
             names,
             wait: Wait::Forever,
             fair: false,
@@ -134,7 +143,7 @@ impl MultiLockOptions {
             sorted.dedup();
             // Rejects an invalid name before any lock is acquired.
             for name in &sorted {
-                self.inner.record(name)?;
+                lock_id(self.table.as_deref(), name)?;
             }
             let mut locks = Vec::new();
             for name in sorted {
@@ -144,9 +153,9 @@ impl MultiLockOptions {
                     }
                     wait => wait,
                 };
-                let (inner, owner) = (self.inner.clone(), self.owner.clone());
+                let (inner, owner, table) = (self.inner.clone(), self.owner.clone(), self.table.clone());
                 let (mode, fair, max_observed_ttl) = (LockMode::Exclusive, self.fair, self.max_observed_ttl);
-                let options = LockOptions { inner, owner, name, mode, wait, fair, max_observed_ttl };
+                let options = LockOptions { inner, owner, table, name, mode, wait, fair, max_observed_ttl };
                 match options.acquire().await {
                     Ok(Some(lock)) => locks.push(lock),
                     Ok(None) => {

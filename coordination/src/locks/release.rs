@@ -12,13 +12,11 @@ use leasehold_core::{Error, ErrorKind, Result};
 use super::{
     inner::{LocksInner, PendingRelease},
     owner::Owner,
+    record::LockRecord,
     session::Session,
-    state::{ClaimStatus, LockState},
+    state::ClaimStatus,
 };
-use crate::{
-    call::may_recover,
-    cas_record::{CasRecord, Transition},
-};
+use crate::{call::may_recover, cas_record::Transition};
 
 /// A claim in the record of a lock that was granted.
 #[derive(Clone)]
@@ -26,7 +24,7 @@ pub(super) struct HeldClaim {
     pub(super) inner: Arc<LocksInner>,
     pub(super) owner: Arc<Owner>,
     pub(super) session: Arc<Session>,
-    pub(super) record: Arc<CasRecord<LockState>>,
+    pub(super) record: LockRecord,
     pub(super) id: String,
 }
 
@@ -45,8 +43,9 @@ impl HeldClaim {
     async fn remove_from_record(&self) -> Result<()> {
         let mut may_be_removed = false;
         loop {
-            let removed = self.record.change(|state| {
-                Ok(match state.leave(&self.id) {
+            let id = self.id.clone();
+            let removed = self.record.change(move |state| {
+                Ok(match state.leave(&id) {
                     ClaimStatus::Held(_) | ClaimStatus::Queued(_) => Transition::Write(true),
                     ClaimStatus::Out => Transition::Keep(false),
                 })

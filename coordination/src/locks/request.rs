@@ -38,6 +38,8 @@ use crate::{Wait, wait::without_limit};
 ///   owner is the victim of a deadlock.
 /// - [`Unavailable`](leasehold_core::ErrorKind::Unavailable) if 1,000 requests are still in the
 ///   queue at the time limit.
+/// - [`Throttled`](leasehold_core::ErrorKind::Throttled) if its record in a
+///   [table](crate::Locks::table) is still full at the time limit.
 /// - Any permanent error of the store. Transient errors are retried for as long as the request
 ///   [waits](Wait), and at least for 10 s.
 ///
@@ -51,7 +53,8 @@ use crate::{Wait, wait::without_limit};
 ///
 /// # Cost
 /// One conditional put if this process last saw the state of the lock, otherwise one more read. The
-/// put acquires the lock or enters the queue.
+/// put acquires the lock or enters the queue. The concurrent requests and releases of one
+/// [`Locks`](crate::Locks) share their reads and puts, and a release wakes its waiting requests.
 ///
 /// While waiting, one read of the lock, one for each holder and one for the request ahead in each
 /// interval. The interval is a tenth of the session's time to live, but at least 10 ms and at most
@@ -90,10 +93,24 @@ pub struct LockRequest<T = Lock> {
 }
 
 impl LockRequest {
-    pub(super) fn new(inner: Arc<LocksInner>, owner: Arc<Owner>, name: &str, mode: LockMode) -> Self {
+    pub(super) fn new(
+        inner: Arc<LocksInner>,
+        owner: Arc<Owner>,
+        table: Option<Arc<str>>,
+        name: &str,
+        mode: LockMode,
+    ) -> Self {
         let (name, wait) = (name.to_owned(), Wait::Forever);
-        let options =
-            LockOptions { inner, owner, name, mode, wait, fair: false, max_observed_ttl: Duration::ZERO };
+        let options = LockOptions {
+            inner,
+            owner,
+            table,
+            name,
+            mode,
+            wait,
+            fair: false,
+            max_observed_ttl: Duration::ZERO,
+        };
         Self { options, returns: PhantomData }
     }
 }

@@ -3,9 +3,12 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use leasehold_core::{Error, ErrorKind, Result};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{Token, cas_record::State};
+
+/// The start of the id of a lock in a table. No plain lock begins with a dot.
+pub(crate) const TABLES: &str = ".tables/";
 
 /// The maximum number of holders of a lock, and of requests in its queue.
 pub(crate) const MAX_CLAIMS: usize = 1000;
@@ -44,9 +47,31 @@ pub(crate) struct Holder {
     /// The wall-clock time of the grant in seconds since 1970, for display.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) since: Option<u64>,
-    /// The lock that the owner waits for while it holds this one. It may be outdated.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The id of the lock that the owner waits for while it holds this one. It may be outdated.
+    #[serde(flatten, serialize_with = "StoredWait::write", deserialize_with = "StoredWait::read")]
     pub(crate) waiting: Option<String>,
+}
+
+/// The fields of a wait. 0.2.0 follows the first one, and would fail at a lock in a table.
+#[derive(Serialize, Deserialize)]
+struct StoredWait {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waiting: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    waiting_in_table: Option<String>,
+}
+
+impl StoredWait {
+    fn write<S: Serializer>(id: &Option<String>, serializer: S) -> Result<S::Ok, S::Error> {
+        let waiting_in_table = id.as_ref().and_then(|id| id.strip_prefix(TABLES)).map(str::to_owned);
+        Self { waiting: id.clone().filter(|_| waiting_in_table.is_none()), waiting_in_table }
+            .serialize(serializer)
+    }
+
+    fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+        let Self { waiting, waiting_in_table } = Self::deserialize(deserializer)?;
+        Ok(waiting.or(waiting_in_table.map(|name| format!("{TABLES}{name}"))))
+    }
 }
 
 /// The holders and the queue of a lock or semaphore.
@@ -117,6 +142,11 @@ impl LockState {
     /// Returns the claims of the holders, and then the queue.
     pub(super) fn claims(&self) -> impl Iterator<Item = &Claim> {
         self.holders.iter().map(|holder| &holder.claim).chain(&self.queue)
+    }
+
+    /// Returns whether only `session` holds the lock, so that no other process can release it.
+    pub(super) fn is_held_by(&self, session: &str) -> bool {
+        self.holders.iter().all(|holder| holder.claim.session == session)
     }
 
     /// Returns whether the lock is in use with another number of permits.

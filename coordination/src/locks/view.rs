@@ -14,6 +14,8 @@ use crate::{Token, Ttl, age::MAX_AGE_ERROR};
 pub struct LockView {
     /// The name of the lock.
     pub name: String,
+    /// Its [table](crate::Locks::table), or `None` for a plain lock.
+    pub table: Option<String>,
     /// The number of permits if it is a semaphore.
     pub permits: Option<u32>,
     /// The last fencing token that was granted.
@@ -67,7 +69,7 @@ impl SessionView {
 }
 
 impl LockView {
-    pub(super) fn new(name: &str, state: &LockState) -> Self {
+    pub(super) fn new(table: Option<&str>, name: &str, state: &LockState) -> Self {
         let waiting = |claim: &Claim| Participant {
             node: claim.node.clone(),
             owner: claim.owner.clone(),
@@ -83,6 +85,7 @@ impl LockView {
         };
         Self {
             name: name.to_owned(),
+            table: table.map(str::to_owned),
             permits: (state.permits > 0).then_some(state.permits),
             token: state.token,
             holders: state.holders.iter().map(holder).collect(),

@@ -108,7 +108,7 @@ impl IntoFuture for Join {
                 Some(members) => members,
                 None => Members::connect(store.clone()).await?,
             };
-            let record = Arc::new(member_record(&store, node.name())?);
+            let record = member_record(&store, node.name())?;
             let ttl_ms = u64::try_from(ttl.get().as_millis()).unwrap_or(u64::MAX);
             let incarnation = node.incarnation().to_owned();
             let content = MemberRecord { incarnation, role, draining: false, ttl_ms, metadata };
@@ -284,7 +284,7 @@ impl fmt::Debug for Member {
 struct MemberInner {
     node: Node,
     ttl: Ttl,
-    record: Arc<CasRecord<MemberRecord>>,
+    record: CasRecord<MemberRecord>,
     members: Members,
     status: watch::Sender<MemberStatus>,
     renewal_thread: Arc<RenewalThread>,

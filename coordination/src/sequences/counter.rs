@@ -1,6 +1,6 @@
 //! A counter that applies each addition exactly once.
 
-use std::{fmt, sync::Arc};
+use std::fmt;
 
 use futures_util::future::try_join;
 use leasehold_core::{Error, Key, Result, Store};
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::floor::{self, STORE_FLOOR};
 use crate::{
-    cas_record::{CasRecord, State, Transition},
+    cas_record::{CasRecord, ChangeOptions, State, Transition},
     node::check_name,
     preflight,
 };
@@ -40,7 +40,7 @@ pub(super) const COUNTER_FLOORS: &str = "_cluster/counter-floors/";
 /// ```
 #[derive(Clone)]
 pub struct Counter {
-    record: Arc<CasRecord<CounterState>>,
+    record: CasRecord<CounterState>,
     name: String,
     /// The number after which [`next`](Self::next) starts if the value is 0.
     store_floor: i64,
@@ -95,7 +95,7 @@ impl Counter {
         let name = name.as_ref().to_owned();
         check_name("a counter", &name)?;
         preflight::check_store(&store).await?;
-        let record = Arc::new(CasRecord::new(store.clone(), Key::new(format!("{COUNTERS}{name}"))?));
+        let record = CasRecord::new(store.clone(), Key::new(format!("{COUNTERS}{name}"))?);
         let floor = CasRecord::new(store.clone(), Key::new(format!("{COUNTER_FLOORS}{name}"))?);
         let (store_floor, floor) = try_join(floor::read(&store, STORE_FLOOR), floor.read()).await?;
         Ok(Self { record, name, store_floor: store_floor.try_into().unwrap_or(i64::MAX), floor })
@@ -116,14 +116,15 @@ impl Counter {
     ///
     /// # Cost
     /// One conditional put if this handle changed the counter last, otherwise one more read.
+    /// Concurrent calls of this handle and its clones share them.
     pub async fn add(&self, delta: i64) -> Result<i64> {
         self.add_to(|state| state.value, delta).await
     }
 
     /// Sets the value to the sum of `start` and `delta`.
-    async fn add_to(&self, start: impl Fn(&CounterState) -> i64 + Sync, delta: i64) -> Result<i64> {
+    async fn add_to(&self, start: impl Fn(&CounterState) -> i64 + Send + 'static, delta: i64) -> Result<i64> {
         self.record
-            .change(|state| {
+            .change_together(ChangeOptions::default(), move |state| {
                 let value = start(state);
                 let sum = value.checked_add(delta).ok_or_else(|| {
                     Error::invalid_input(format!("{value} plus {delta} does not fit into 64 bits"))
@@ -149,9 +150,10 @@ impl Counter {
     /// # Cost
     /// As for [`add`](Counter::add).
     pub async fn next(&self) -> Result<i64> {
-        let start = |state: &CounterState| {
-            let value = if state.value == 0 { self.store_floor } else { state.value };
-            state.floor.max(self.floor.last).map_or(value, |floor| floor.max(value))
+        let (store_floor, last) = (self.store_floor, self.floor.last);
+        let start = move |state: &CounterState| {
+            let value = if state.value == 0 { store_floor } else { state.value };
+            state.floor.max(last).map_or(value, |floor| floor.max(value))
         };
         self.add_to(start, 1).await
     }

@@ -11,7 +11,7 @@ use super::{
     range::{IdRange, Part, tagged_receipt},
 };
 use crate::{
-    cas_record::{CasRecord, State, Transition},
+    cas_record::{CasRecord, ChangeOptions, State, Transition},
     node::check_name,
     preflight,
 };
@@ -135,16 +135,18 @@ impl IdAllocator {
     ///
     /// # Cost
     /// One conditional put if this handle changed the sequence last, otherwise one more read.
+    /// Concurrent calls of this handle share them.
     pub async fn allocate(&self, count: u64) -> Result<IdRange> {
         let environment = self.store.environment();
-        let take = |pool: &mut Pool| {
-            let tag = *pool.tag.get_or_insert_with(|| environment.random.next_u64() as u32);
-            if pool.next() < self.first {
-                pool.skip(self.first);
+        let (random, first) = (environment.random.clone(), self.first);
+        let take = move |pool: &mut Pool| {
+            let tag = *pool.tag.get_or_insert_with(|| random.next_u64() as u32);
+            if pool.next() < first {
+                pool.skip(first);
             }
             Ok(Transition::Write((pool.take(count)?, tag)))
         };
-        let (ids, tag) = self.pool.change(take).await?;
+        let (ids, tag) = self.pool.change_together(ChangeOptions::default(), take).await?;
         Ok(IdRange::new(&*self.name, ids, tagged_receipt(tag, &environment.random_id())))
     }
 
@@ -207,11 +209,12 @@ impl IdAllocator {
             // The range may be of another sequence, and then these IDs are in use here.
             return Ok(());
         }
-        let put_back = |pool: &mut Pool| match range.tag() {
+        let tag = range.tag();
+        let put_back = move |pool: &mut Pool| match tag {
             Some(tag) if pool.tag != Some(tag) => Ok(Transition::Keep(())),
             _ => pool.put_back((start, end)).map(Transition::Write),
         };
-        self.pool.change(put_back).await
+        self.pool.change_together(ChangeOptions::default(), put_back).await
     }
 
     /// Returns `true` if a restore may have lost the record of what was done with `range`.

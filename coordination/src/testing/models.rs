@@ -12,6 +12,7 @@
 //!   lost response, 201,000 with a crash and a release. With a fast clock, there are 65,000.
 //! - `fenced`: the history of a fenced record. 91,000 states with three holders.
 //! - `locks`: `LockState`. 78,000, 76,000, 21,000 and 68,000 states.
+//! - `lock_table`: `TableState`, with two names and four clients.
 //! - `ids`: `Pool`, `IdRange` and the state of each range. 98,000 and 72,000 states.
 //! - `map`: `ShardMap` and `plan`. All maps of three nodes and three shards, which are 27,000
 //!   states, twice.
@@ -23,6 +24,7 @@
 mod fenced;
 mod ids;
 mod lease;
+mod lock_table;
 mod locks;
 mod lossy_record;
 mod map;

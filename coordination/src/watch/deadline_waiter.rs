@@ -100,8 +100,18 @@ impl DeadlineWaiter {
     /// Waits like [`pause`](Self::pause), but ignores changes.
     pub(crate) async fn sleep(&mut self, interval: Duration) {
         self.changes.unsubscribe();
+        self.idle(interval).await;
+    }
+
+    /// Waits like [`sleep`](Self::sleep), but keeps the subscription for the next pause.
+    pub(crate) async fn idle(&self, interval: Duration) {
         let environment = self.store.environment();
         environment.clock.sleep(self.limit(environment.jitter(interval))).await;
+    }
+
+    /// Returns the deadline on the monotonic clock.
+    pub(crate) fn deadline(&self) -> Option<Duration> {
+        self.deadline
     }
 
     /// Shortens `pause` so that it ends at the deadline.

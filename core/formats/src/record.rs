@@ -10,6 +10,7 @@ use crate::{InternalFolder, jobs};
 #[expect(missing_docs, reason = "`parse` shows the keys of each variant")]
 pub enum Record {
     Lock,
+    LockTable,
     Session,
     StoreTest,
     LastRun,
@@ -117,7 +118,7 @@ impl Record {
         let (backup, name, writes, layers) = match self {
             Self::Lock => (LeftOut, Any, Permanent, Uncompressed),
             Self::Session | Self::IdRange => (LeftOut, Fixed, Free, Uncompressed),
-            Self::StoreTest | Self::LastRun => (LeftOut, Fixed, Permanent, Uncompressed),
+            Self::LockTable | Self::StoreTest | Self::LastRun => (LeftOut, Fixed, Permanent, Uncompressed),
             Self::Leader => (LeftOut, Fixed, Permanent, All),
             Self::Barrier => (LeftOut, Chosen, Free, All),
             Self::Counter => (Merged, Chosen, Free, All),
@@ -184,6 +185,7 @@ impl Record {
         match (folder, first, rest) {
             (Locks, ".sessions", Some(_)) => Self::Session,
             (Locks, ".preflight" | ".certification", Some(_)) => Self::StoreTest,
+            (Locks, ".tables", Some(_)) => Self::LockTable,
             (Locks, ".runs", Some(_)) => Self::LastRun,
             (Locks, ..) => Self::Lock,
             (Cluster, "elections", Some(name)) if name.ends_with("/leader") => Self::Leader,

@@ -116,7 +116,7 @@ impl Store {
         Some(Caller { seen: arrived, arrived, place })
     }
 
-    /// Adds `delta` on a store that needs a read and a conditional write for that.
+    /// Adds `delta` on a store whose increments of one key would race, or wait for each other.
     pub(super) async fn increment_in_turn(&self, key: &Key, delta: i64) -> Result<i64> {
         let Some(mut caller) = self.caller(key) else { return self.adapter.increment(key, delta).await };
         if !caller.place.is_alone() {

@@ -1,12 +1,16 @@
 //! Transactions: runs a closure, commits its writes in one atomic batch, and retries both after a
 //! conflict.
 
+use super::hot_key::Caller;
 use crate::{
     Attributes, Backoff, BatchOptions, Capability, Error, ErrorKind, GetOptions, GetResult, Key, Object,
     Operation, Outcome, Result, Store, Transaction,
     safety::FENCED_PREFIX,
     transaction::{AccessSet, Attempt, Conditions, ReadValue},
 };
+
+/// The number of written keys among which a transaction looks for other writers.
+const MAX_WATCHED_KEYS: usize = 8;
 
 impl Store {
     /// Reads and writes several keys in one step, and returns the result of `body`.
@@ -40,7 +44,8 @@ impl Store {
     ///
     /// # Cost
     /// One read for each key, and one atomic batch, for each attempt. A transaction that only reads
-    /// one key needs no batch.
+    /// one key needs no batch. The transactions of this store and its clones that write the same
+    /// key take turns, like [updates](Store::update), so that they need about two attempts.
     ///
     /// # Examples
     /// ```
@@ -78,6 +83,7 @@ impl Store {
             self.require(capability).map_err(context)?;
         }
         let backoff = Backoff::default();
+        let mut callers = Vec::new();
         for attempt in 0..backoff.max_attempts {
             let transaction = Transaction::begin(self);
             let result = body(transaction.clone()).await;
@@ -85,7 +91,12 @@ impl Store {
             let result =
                 result.and_then(|value| failure.map_or(Ok(value), |error| Err(context(error).into())));
             let is_final = match result.is_ok() && accesses.has_writes() {
-                true => self.commit(accesses).await,
+                // The earlier writers of the key have probably changed what `body` has read.
+                true if callers.is_empty() && self.take_turn(&accesses, &mut callers).await => continue,
+                true => match callers.first() {
+                    Some(caller) => caller.place.run(Box::pin(self.commit(accesses))).await,
+                    None => Box::pin(self.commit(accesses)).await,
+                },
                 false => self.validate(&accesses).await,
             };
             if is_final.map_err(context)? {
@@ -94,6 +105,17 @@ impl Store {
             backoff.wait(attempt, self.environment()).await;
         }
         Err(context(backoff.exhausted()).into())
+    }
+
+    /// Becomes a caller of the written keys, and waits for the turn of the one that then comes
+    /// first in `callers`. Returns whether it had to wait.
+    ///
+    /// One turn cannot cause a deadlock. A key with other callers is the probable cause of conflicts.
+    async fn take_turn(&self, accesses: &AccessSet, callers: &mut Vec<Caller>) -> bool {
+        callers.extend(accesses.writes().take(MAX_WATCHED_KEYS).filter_map(|key| self.caller(key)));
+        callers.sort_by_key(|caller| caller.place.is_alone());
+        let Some(first) = callers.first_mut() else { return false };
+        first.place.take_turn(&*self.environment().clock).await
     }
 
     /// Applies the writes. Returns `false` and changes nothing if a key that was read has changed.

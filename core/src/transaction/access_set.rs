@@ -57,6 +57,11 @@ impl AccessSet {
         reads.map(|(key, value)| (key, value.as_ref().map(|value| &value.metadata.version))).collect()
     }
 
+    /// Returns the keys that were written.
+    pub(crate) fn writes(&self) -> impl Iterator<Item = &Key> {
+        self.0.iter().filter(|access| access.written.is_some()).map(|access| &access.key)
+    }
+
     /// Returns the keys that were written without a read.
     pub(crate) fn blind_writes(&self) -> Vec<Key> {
         let blind = self.0.iter().filter(|access| access.read.is_none() && access.written.is_some());

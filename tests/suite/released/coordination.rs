@@ -3,12 +3,13 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use leasehold::{
-    ErrorKind, ProcessStatus, Store,
+    ErrorKind, Key, ProcessStatus, Store,
     coordination::{
         Counter, Elections, FencedStore, IdAllocator, IdRange, Latch, LeaseState, Leases, Locks, Node, Token,
         Watch,
         membership::{MemberState, Members, NodeMetadata, Role},
     },
+    memory::Memory,
 };
 
 use super::{
@@ -164,4 +165,15 @@ async fn counter_and_latch_continue() {
     let (_sample, store, _) = open().await;
     assert_eq!(Counter::connect(store.clone(), "visits").await.unwrap().add(1).await.unwrap(), 43);
     assert_eq!(Latch::connect(store, "ready", 3).await.unwrap().count_down(1).await.unwrap(), 1);
+}
+
+#[tokio::test]
+async fn table_continues_after_its_dead_holder() {
+    let store = Store::new(Memory::new());
+    let record = include_str!("../../samples/0.3.0/lock-table.json");
+    store.put(Key::new("_locks/.tables/orders/126").unwrap(), record).await.unwrap();
+    let orders = Locks::connect(store, Node::new("new").unwrap()).await.unwrap().table("orders");
+    assert_eq!(orders.observe("123456789").await.unwrap().unwrap().holders[0].node, "old");
+    let lock = orders.exclusive("123456789").try_now().await.unwrap().unwrap();
+    assert_eq!(lock.token(), Token::new(9_000_000_000_001));
 }

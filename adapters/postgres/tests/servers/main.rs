@@ -3,6 +3,7 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "these are tests")]
 
+mod batches;
 mod conditions;
 mod conformance;
 mod connections;

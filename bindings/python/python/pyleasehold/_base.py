@@ -61,12 +61,20 @@ class BaseStore(Generic[L]):
         vars(latest).update(vars(self), _is_latest=True)
         return latest
 
-    def lock(self, name: str, *, timeout: float | None = None, ttl: float = 10, shared: bool = False) -> L:
+    def lock(
+        self,
+        name: str,
+        *,
+        timeout: float | None = None,
+        ttl: float = 10,
+        shared: bool = False,
+        table: str | None = None,
+    ) -> L:
         """Returns a lock, which is not acquired yet.
 
         `timeout` limits the wait in seconds: 0 does not wait, and `None` has no limit. `ttl` is the
         number of seconds for which the lock outlasts a dead holder. Shared locks exclude only
-        exclusive ones.
+        exclusive ones. In a `table`, a free name leaves no record, so use one for orders or files.
         """
         return self._lock_type(
             self,
@@ -74,10 +82,19 @@ class BaseStore(Generic[L]):
             name,
             math.inf if shared else 1,
             timeout,
-            lambda wait: self._store.lock(name, shared, None, ttl, wait),
+            lambda wait: self._store.lock((table, name), shared, None, ttl, wait),
+            table,
         )
 
-    def semaphore(self, name: str, permits: int, *, timeout: float | None = None, ttl: float = 10) -> L:
+    def semaphore(
+        self,
+        name: str,
+        permits: int,
+        *,
+        timeout: float | None = None,
+        ttl: float = 10,
+        table: str | None = None,
+    ) -> L:
         """Returns a `lock` that has up to `permits` holders. All must pass the same number."""
         permits = operator.index(permits)
         return self._lock_type(
@@ -86,7 +103,8 @@ class BaseStore(Generic[L]):
             name,
             permits,
             timeout,
-            lambda wait: self._store.lock(name, False, permits, ttl, wait),
+            lambda wait: self._store.lock((table, name), False, permits, ttl, wait),
+            table,
         )
 
     def election(
@@ -152,10 +170,11 @@ class BaseLock:
         capacity: float,
         timeout: float | None,
         request: Request,
+        table: str | None = None,
     ) -> None:
         self._store, self._kind, self._name = store, kind, name
-        self._timeout, self._request = timeout, request
-        self._holds = Holds(store._holds, kind, name, capacity)
+        self._timeout, self._request, self._table = timeout, request, table
+        self._holds = Holds(store._holds, kind if table is None else f"{kind} in {table}", name, capacity)
 
     def owned(self) -> bool:
         """Returns whether the calling thread or task holds the lock through this object.
@@ -193,7 +212,7 @@ class BaseLock:
         return Timeout(f"{self._name!r} has another holder; retry, or use a longer timeout")
 
     def _read_holders(self) -> _native.Call[list[tuple[str, int]]]:
-        return self._store._store.holders(self._name, self._kind == "election")
+        return self._store._store.holders((self._table, self._name), self._kind == "election")
 
     def _is_locked(self, holders: list[Holder]) -> bool:
         return len(holders) >= (self._holds.capacity if self._kind == "semaphore" else 1)

@@ -18,6 +18,7 @@ __all__ = [
 
 _T_co = TypeVar("_T_co", covariant=True)
 _Value: TypeAlias = bytes | bytearray | memoryview
+_LockName: TypeAlias = tuple[str | None, str]
 
 VERSION: str
 
@@ -48,9 +49,9 @@ class Store:
     def read_unfenced(self, key: str) -> Call[bytes | None]: ...
     def put(self, key: str, value: _Value, if_absent: bool, if_match: str | None) -> Call[str]: ...
     def lock(
-        self, name: str, shared: bool, permits: int | None, ttl: float, timeout: float | None
+        self, name: _LockName, shared: bool, permits: int | None, ttl: float, timeout: float | None
     ) -> Call[Held | None]: ...
-    def holders(self, name: str, is_election: bool) -> Call[builtins.list[tuple[str, int]]]: ...
+    def holders(self, name: _LockName, is_election: bool) -> Call[builtins.list[tuple[str, int]]]: ...
     def campaign(
         self, name: str, proclaim: bytes | None, ttl: float, timeout: float | None
     ) -> Call[Held | None]: ...

@@ -3,7 +3,7 @@
 mod listed;
 mod unchanged_file;
 
-use std::{iter, path::Path, sync::Once};
+use std::{fs, iter, path::Path, sync::Once};
 
 use clap::Args;
 use futures_util::{StreamExt, stream};
@@ -98,7 +98,12 @@ impl ImportArgs {
                 let files = groups.next().await?;
                 let keys: Vec<_> =
                     files.iter().map(|file| self.key(file.as_ref().ok()?.path()).ok()).collect();
-                Some((stream::iter(iter::zip(files, listing.find(&keys).await)), (groups, listing)))
+                let mut listed = listing.find(&keys).await;
+                // A layer such as `encrypt` can read a whole value for its start.
+                if at_a_time == MAX_BATCHED_FILES && Encoding::of(&store) == Encoding::PLAIN {
+                    listing.read_unknown(&keys, &mut listed).await;
+                }
+                Some((stream::iter(iter::zip(files, listed)), (groups, listing)))
             });
         let copies = files.flatten().map(|(file, listed)| self.import(&store, file, listed));
         let copied = self.transfer.copy_all(copies, at_a_time).await;
@@ -184,7 +189,12 @@ impl ImportArgs {
             // A bucket can limit the size of a conditional put, so the key is read first.
             Listed::Missing => size <= MAX_UNREAD_BYTES,
             Listed::Found(value) if has_etag(path, value.clone()).await => return Ok(Transferred::Unchanged),
-            Listed::Found(_) | Listed::Unknown => false,
+            Listed::Read(value)
+                if size == value.len() as u64 && fs::read(path).is_ok_and(|it| it == value) =>
+            {
+                return Ok(Transferred::Unchanged);
+            }
+            Listed::Found(_) | Listed::Read(_) | Listed::Unknown => false,
         };
         let _memory = self.transfer.memory.reserve(size).await;
         let mut attributes = Attributes::new();

@@ -17,7 +17,7 @@ use leasehold::{
 
 use crate::{
     exit::{CliError, shutdown_with_timeout},
-    lock_reader::held_for,
+    lock_reader::{held_for, in_table},
     outage::Deadline,
     output,
     supervise::{self, HeldResource, SuperviseArgs},
@@ -30,6 +30,7 @@ const OWNER_VARIABLE: &str = "LEASEHOLD_OWNER";
 #[derive(Debug)]
 pub(super) struct LockRequest {
     pub(super) names: Vec<String>,
+    pub(super) table: Option<String>,
     pub(super) mode: LockMode,
     pub(super) fair: bool,
     pub(super) once_per: Option<Duration>,
@@ -48,6 +49,7 @@ pub(super) async fn run(request: LockRequest, options: SuperviseArgs, url: &str)
     let mut signals = options.receive_signals()?;
     let store = signals.run_until_terminated(deadline.open(url)).await?;
     let locks = Locks::connect(store.clone(), node).ttl(ttl).deferred().await?;
+    let locks = in_table(&locks, request.table.as_deref());
     let start = deadline.retry(async || {
         let reason = async || busy(&request.views(&locks).await.ok()?);
         let acquisition = request.acquire(&locks, deadline, &options);

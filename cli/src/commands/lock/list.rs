@@ -17,14 +17,17 @@ use crate::{
 A holder that died is listed until another process has acquired the lock. If more than 16 processes \
 wait, the others are listed only if they use --fair.
 
-Exits with 1 if NAME is given and no such lock was ever acquired. If the record of a lock cannot be \
+Exits with 1 if NAME is given and no such lock was ever acquired, or it is free in its table. If the record of a lock cannot be \
 read, lists the others and exits with 4.")]
 pub(crate) struct LocksArgs {
     #[command(subcommand)]
     command: Option<LocksCommand>,
     /// Print the details of this lock only
     name: Option<String>,
-    /// Also list the locks that are free
+    /// The table that has the lock NAME
+    #[arg(long, requires = "name")]
+    table: Option<String>,
+    /// Also list the plain locks that are free
     #[arg(long, conflicts_with = "name")]
     all: bool,
     /// Print one line of JSON for each lock
@@ -38,7 +41,7 @@ pub(crate) async fn run_locks(arguments: LocksArgs, url: String) -> Result<u8, C
     }
     let reader = LockReader::connect(&store::open_to_observe(&url).await?).await?;
     if let Some(name) = &arguments.name {
-        let lock = reader.read(name).await?.ok_or_else(|| {
+        let lock = reader.read(arguments.table.as_deref(), name).await?.ok_or_else(|| {
             let message = format!("there is no lock {name:?}; list the locks with: leasehold locks --all");
             CliError::new(EXIT_NEGATIVE, message)
         })?;

@@ -7,6 +7,7 @@ use serde_json::json;
 
 use crate::{
     exit::{CliError, EXIT_NEGATIVE},
+    lock_reader::in_table,
     operation::print_result,
     store,
 };
@@ -25,6 +26,9 @@ command.")]
 pub(crate) struct BreakArgs {
     /// The name of the lock or semaphore
     name: String,
+    /// The table that has the lock
+    #[arg(long)]
+    table: Option<String>,
     /// Do not wait for the holder; its command may still run when the next one starts
     #[arg(long)]
     now: bool,
@@ -36,9 +40,9 @@ pub(crate) struct BreakArgs {
 pub(super) async fn run_locks_command(command: LocksCommand, url: &str) -> Result<u8, CliError> {
     let store = store::open_shared(url).await?;
     let locks = Locks::connect(store, Node::new(node_name::process())?).lazily().await?;
-    let LocksCommand::Break(BreakArgs { name, now, json }) = command;
+    let LocksCommand::Break(BreakArgs { name, table, now, json }) = command;
     let wait = if now { Wait::Try } else { Wait::Forever };
-    let Some(before) = locks.break_lock(&name, wait).await? else {
+    let Some(before) = in_table(&locks, table.as_deref()).break_lock(&name, wait).await? else {
         return Err(CliError::new(EXIT_NEGATIVE, format!("there is no lock {name:?}")));
     };
     let holders = Vec::from_iter(before.holders.iter().map(|holder| holder.node.as_str()));

@@ -8,11 +8,11 @@ use std::{
     future::pending,
     panic::resume_unwind,
     sync::{Arc, Weak},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, UNIX_EPOCH},
 };
 
 use futures_util::FutureExt;
-use leasehold_core::{BoxFuture, Clock, Error, Result, Store};
+use leasehold_core::{Error, Result, Store};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -49,28 +49,6 @@ struct Run {
     names: u64,
 }
 
-/// A clock whose wall time is ahead.
-#[derive(Debug)]
-struct Skewed(Arc<dyn Clock>, Duration);
-
-impl Clock for Skewed {
-    fn monotonic(&self) -> Duration {
-        self.0.monotonic()
-    }
-
-    fn boottime(&self) -> Duration {
-        self.0.boottime()
-    }
-
-    fn wall(&self) -> SystemTime {
-        self.0.wall() + self.1
-    }
-
-    fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
-        self.0.sleep(duration)
-    }
-}
-
 fn now(store: &Store) -> u64 {
     store.environment().clock.wall().duration_since(UNIX_EPOCH).expect("it starts there").as_millis() as u64
 }
@@ -81,8 +59,7 @@ fn needs_sweeps(simulation: &Simulation) -> bool {
 
 async fn start(program: &Program, shards: u32, has_alarm: bool) -> Result<(ShardRouter, Store)> {
     let (simulation, store, node) = (&program.simulation, program.store(), program.node());
-    let clock = Skewed(store.environment().clock.clone(), Duration::from_millis(simulation.below(3_000)));
-    let cells = store.namespace(CELLS)?.with_clock(clock);
+    let cells = program.store_with_wrong_time().namespace(CELLS)?;
     let start = match simulation.seed() % 7 < 4 {
         true => {
             let join = LeaderCoordinator::join(store, node, shards).reshard_from(SHARDS);

@@ -13,6 +13,7 @@ use super::{
     executor::{Micros, Simulation},
     records::{
         BarrierRecord, ClaimRecord, HEARTBEATS, LatchRecord, LeaseRecord, LockRecord, MapRecord, StateRecord,
+        TableRecord,
     },
 };
 
@@ -174,6 +175,21 @@ impl Invariants {
         Ok(())
     }
 
+    /// Checks each name that a table has ever had like a plain lock. They all share one record.
+    fn check_table(&mut self, now: Micros, mut record: StateRecord<TableRecord>) -> Result<(), String> {
+        for name in record.state.locks.keys() {
+            let new = || LockHistory { sequence: record.sequence - 1, ..LockHistory::default() };
+            self.locks.entry(name.clone()).or_insert_with(new);
+        }
+        for (name, token) in Vec::from_iter(self.locks.iter().map(|(name, it)| (name.clone(), it.last.token)))
+        {
+            let state =
+                record.state.locks.remove(&name).unwrap_or(LockRecord { token, ..LockRecord::default() });
+            self.check_lock(&name, now, StateRecord { sequence: record.sequence, state })?;
+        }
+        Ok(())
+    }
+
     fn check_fenced(&mut self, key: &str, bytes: &Bytes) -> Result<(), String> {
         let text = String::from_utf8_lossy(bytes);
         let (header, value) = text.split_once('\n').ok_or("a fenced record has no header")?;
@@ -293,6 +309,7 @@ impl Invariants {
             None => Err(format!("{key} has no kind")),
             Some("lease") => self.check_lease(key, bytes),
             Some("lock") => self.check_lock(&name(), now, serde_json::from_value(value).map_err(message)?),
+            Some("lock table") => self.check_table(now, serde_json::from_value(value).map_err(message)?),
             Some("barrier") => {
                 let record: StateRecord<BarrierRecord> = serde_json::from_value(value).map_err(message)?;
                 self.check_barrier(&name(), now, record.state)

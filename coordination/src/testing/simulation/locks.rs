@@ -21,17 +21,29 @@ use crate::{Deadlock, Lock, Locks, Wait, locks::LockRequest};
 
 const PERMITS: u32 = 2;
 
-/// The locks that owners acquire in any order, which causes deadlocks.
-const DEADLOCK_PRONE: [&str; 3] = ["a", "b", "c"];
+// In a table, all these names share one record.
+const MIXED: &str = "x767";
+const FAIR: &str = "f643";
+const SEMAPHORE: &str = "s473";
 
-fn workload(program: Program) -> BoxFuture<'static, ()> {
+/// The locks that owners acquire in any order, which causes deadlocks.
+const DEADLOCK_PRONE: [&str; 3] = ["a120", "b1231", "c417"];
+
+/// Returns the client for plain locks, or for a table.
+fn client<const IN_TABLE: bool>(locks: Locks) -> Locks {
+    if IN_TABLE { locks.table("t") } else { locks }
+}
+
+fn workload<const IN_TABLE: bool>(program: Program) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let is_deferred = program.simulation.below(2) == 0;
+        // With right clocks, the time in a token would hide one that repeats.
+        let store = if IN_TABLE { program.store_with_wrong_time() } else { program.store() };
         let connect = || {
-            let connect = Locks::connect(program.store(), program.node()).ttl(ttl());
+            let connect = Locks::connect(store.clone(), program.node()).ttl(ttl());
             if is_deferred { connect.deferred() } else { connect }.into_future()
         };
-        let Some(locks) = program.retry(connect).await else { return };
+        let Some(locks) = program.retry(connect).await.map(client::<IN_TABLE>) else { return };
         let workers: Vec<_> =
             (0..3).map(|_| program.spawn(run_worker(program.clone(), locks.clone()))).collect();
         for worker in workers {
@@ -62,7 +74,7 @@ async fn check_unused_claims(program: &Program) {
     let locks = simulation.network().lock().values("_locks/");
     for (key, record) in locks {
         let text = String::from_utf8_lossy(&record).into_owned();
-        if !key.contains("/.") && own.iter().any(|session| text.contains(*session)) {
+        if !key.contains("/.sessions/") && own.iter().any(|session| text.contains(*session)) {
             simulation.fail(format_args!("unused claim: {key} contains {text}"));
         }
     }
@@ -72,13 +84,15 @@ async fn run_worker(program: Program, locks: Locks) {
     let simulation = program.simulation.clone();
     while !program.is_stopping() {
         match simulation.below(12) {
-            0..2 => acquire(&program, "x", 1, locks.exclusive("x")).await,
-            2..4 => acquire(&program, "x", usize::MAX, locks.shared("x")).await,
-            4 | 5 => acquire(&program, "s", PERMITS as usize, locks.semaphore("s", PERMITS)).await,
-            6 | 7 => acquire(&program, "f", 1, locks.exclusive("f").fair()).await,
+            0..2 => acquire(&program, MIXED, 1, locks.exclusive(MIXED)).await,
+            2..4 => acquire(&program, MIXED, usize::MAX, locks.shared(MIXED)).await,
+            4 | 5 => {
+                acquire(&program, SEMAPHORE, PERMITS as usize, locks.semaphore(SEMAPHORE, PERMITS)).await
+            }
+            6 | 7 => acquire(&program, FAIR, 1, locks.exclusive(FAIR).fair()).await,
             8 => acquire_all(&program, &locks).await,
             9 if simulation.chance(20) => drop(locks.close().await),
-            9 => acquire(&program, "x", 1, locks.exclusive("x").fair()).await,
+            9 => acquire(&program, MIXED, 1, locks.exclusive(MIXED).fair()).await,
             _ => acquire_two(&program, locks.owner()).await,
         }
         program.sleep_up_to(100).await;
@@ -256,7 +270,9 @@ fn check_deadlock(program: &Program, deadlock: &Deadlock, start: Micros) {
     let mut invariants = invariants.lock();
     invariants.count("deadlocks");
     let periods = |of: &LockPeriods, owner: &str, lock: &str| {
-        of.get(&(owner.to_owned(), lock.to_owned())).cloned().unwrap_or_default()
+        of.get(&(owner.to_owned(), lock.trim_start_matches(".tables/t/").to_owned()))
+            .cloned()
+            .unwrap_or_default()
     };
     let mut cycle: Vec<_> = deadlock.cycle.iter().map(|edge| edge.owner.clone()).collect();
     let victim = cycle[0].clone();
@@ -284,16 +300,17 @@ fn check_deadlock(program: &Program, deadlock: &Deadlock, start: Micros) {
 }
 
 /// Acquires every lock, which first requires that the sessions of crashed processes expire.
-fn final_check(program: Program) -> BoxFuture<'static, ()> {
+fn final_check<const IN_TABLE: bool>(program: Program) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let simulation = program.simulation.clone();
         let connect = || Locks::connect(program.store(), program.node()).ttl(ttl()).into_future();
-        let locks = connect().await.expect("there are no faults");
-        for name in ["x", "f", "s", "a", "b", "c"] {
+        let locks = client::<IN_TABLE>(connect().await.expect("there are no faults"));
+        for name in [MIXED, FAIR, SEMAPHORE].into_iter().chain(DEADLOCK_PRONE) {
             let view = locks.observe(name).await.expect("there are no faults");
             let queued = view.map_or(0, |view| view.queue.len()) as u32;
             let start = simulation.now();
-            let request = if name == "s" { locks.semaphore(name, PERMITS) } else { locks.exclusive(name) };
+            let request =
+                if name == SEMAPHORE { locks.semaphore(name, PERMITS) } else { locks.exclusive(name) };
             let lock = request.await.expect("there are no faults");
             let duration = Duration::from_micros(simulation.now() - start);
             // A crashed process in the queue is only detected when it is first. With the slowest
@@ -304,7 +321,7 @@ fn final_check(program: Program) -> BoxFuture<'static, ()> {
             }
             hold(&program, name, 1, lock).await;
         }
-        drop(locks.exclusive("x").await.expect("there are no faults"));
+        drop(locks.exclusive(MIXED).await.expect("there are no faults"));
         locks.close().await.expect("there are no faults");
         check_remaining_sessions(&program);
     })
@@ -331,7 +348,8 @@ fn check_remaining_sessions(program: &Program) {
     }
 }
 
-const SCENARIO: Scenario = Scenario { workload, final_check, drift: 0.01 };
+const SCENARIO: Scenario =
+    Scenario { workload: workload::<false>, final_check: final_check::<false>, drift: 0.01 };
 
 #[test]
 fn locks_are_exclusive_and_make_progress() {
@@ -357,6 +375,14 @@ fn locks_are_exclusive_and_make_progress() {
 fn locks_fence_stale_writes_with_unbounded_drift() {
     let stats = Scenario { drift: 0.7, ..SCENARIO }.run_seeds(30_000, 200);
     stats.assert_happened(&["held", "lost", "released", "takeovers", "acknowledged writes", "crashes"]);
+}
+
+#[test]
+fn locks_in_one_record_of_a_table_are_exclusive() {
+    let scenario = Scenario { workload: workload::<true>, final_check: final_check::<true>, ..SCENARIO };
+    let stats = scenario.run_seeds(40_000, 300);
+    stats.assert_happened(&["held", "lost", "cancelled", "deadlocks", "grants from the queue", "crashes"]);
+    assert_eq!(stats.count("overlaps"), 0);
 }
 
 #[test]

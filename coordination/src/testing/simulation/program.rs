@@ -4,10 +4,10 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     future::Future,
     sync::Arc,
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
-use leasehold_core::{BoxFuture, Result, Store};
+use leasehold_core::{BoxFuture, Clock, Result, Store};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -19,6 +19,28 @@ pub(super) const TTL: Duration = Duration::from_secs(1);
 
 pub(super) fn ttl() -> Ttl {
     Ttl::new(TTL).expect("it is within the limits")
+}
+
+/// A clock whose wall time is ahead.
+#[derive(Debug)]
+struct Skewed(Arc<dyn Clock>, Duration);
+
+impl Clock for Skewed {
+    fn monotonic(&self) -> Duration {
+        self.0.monotonic()
+    }
+
+    fn boottime(&self) -> Duration {
+        self.0.boottime()
+    }
+
+    fn wall(&self) -> SystemTime {
+        self.0.wall() + self.1
+    }
+
+    fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
+        self.0.sleep(duration)
+    }
 }
 
 /// The progress of a run.
@@ -71,6 +93,13 @@ pub(super) type Workload = fn(Program) -> BoxFuture<'static, ()>;
 impl Program {
     pub(super) fn store(&self) -> Store {
         self.simulation.store(self.process.machine)
+    }
+
+    /// Returns the store with a wall clock that is up to three seconds ahead.
+    pub(super) fn store_with_wrong_time(&self) -> Store {
+        let (store, error) = (self.store(), Duration::from_millis(self.simulation.below(3_000)));
+        let clock = Skewed(store.environment().clock.clone(), error);
+        store.with_clock(clock)
     }
 
     /// Returns the name of the machine.

@@ -1,6 +1,8 @@
 //! Parsers of the stored records. They share no code with the coordinators, so that they also
 //! detect errors in the encoding.
 
+use std::collections::BTreeMap;
+
 use leasehold_core::{Bytes, Key};
 use serde::Deserialize;
 use serde_json::Value;
@@ -31,6 +33,11 @@ pub(super) struct LockRecord {
     pub(super) token: u64,
     pub(super) holders: Vec<HolderRecord>,
     pub(super) queue: Vec<ClaimRecord>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct TableRecord {
+    pub(super) locks: BTreeMap<String, LockRecord>,
 }
 
 #[derive(Clone, Deserialize)]

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use leasehold::{Capability, Key, Metadata, Store};
+use leasehold::{
+    BatchOptions, Bytes, Capability, GetOptions, Key, Metadata, Operation, Outcome, Store, adapter::Backend,
+};
 
 use crate::commands::data::transfer::lists_etags;
 
@@ -12,12 +14,17 @@ pub(super) const MAX_FILES: usize = 1_000;
 /// The smallest number of files for which a list is cheaper than reading their keys.
 const MIN_FILES: usize = 16;
 
+/// The size of the largest value that is read in a batch.
+const MAX_READ_BYTES: u64 = 16 << 10;
+
 /// What a list has shown about a key.
 pub(super) enum Listed {
     /// The key may have been written since, so its put needs a condition.
     Missing,
     /// The version can be an ETag.
     Found(Metadata),
+    /// The whole value, which is small.
+    Read(Bytes),
     Unknown,
 }
 
@@ -68,6 +75,26 @@ impl<'a> Listing<'a> {
             _ => Listed::Unknown,
         };
         keys.iter().map(listed).collect()
+    }
+
+    /// Reads the unknown keys of a database with one batch. Each error leaves its key unknown.
+    pub(super) async fn read_unknown(&self, keys: &[Option<Key>], listed: &mut [Listed]) {
+        let is_in_database = |key: &&Key| self.store.adapter().backend_of(key) == Backend::Database;
+        let unknown = keys.iter().zip(listed).filter(|(_, listed)| matches!(listed, Listed::Unknown));
+        let unknown =
+            Vec::from_iter(unknown.filter_map(|(key, it)| Some((key.as_ref().filter(is_in_database)?, it))));
+        let options = GetOptions::default().range(0..MAX_READ_BYTES).latest();
+        let gets =
+            Vec::from_iter(unknown.iter().map(|(key, _)| Operation::Get((*key).clone(), options.clone())));
+        let results =
+            if gets.is_empty() { Vec::new() } else { self.store.batch(gets, BatchOptions::default()).await };
+        for ((_, listed), result) in unknown.into_iter().zip(results) {
+            if let Ok(Outcome::Got(result)) = result
+                && let Some(value) = result.found().filter(|it| it.metadata.size <= MAX_READ_BYTES)
+            {
+                *listed = value.bytes().await.map_or(Listed::Unknown, Listed::Read);
+            }
+        }
     }
 
     /// Returns `None` after an error, because the caller may lack the permission to list.

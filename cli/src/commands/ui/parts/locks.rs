@@ -2,9 +2,14 @@
 
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use leasehold::{
     ProcessStatus, Store,
-    coordination::{LeaseState, Locks, Node, locks::Participant, records},
+    coordination::{
+        LeaseState, Locks, Node,
+        locks::{LockView, Participant},
+        records,
+    },
 };
 use leasehold_operations::{
     health::{
@@ -21,7 +26,7 @@ use crate::{
         records::RecordCache,
     },
     exit::CliError,
-    lock_reader::{LockInfo, LockReader},
+    lock_reader::{LockInfo, LockReader, in_table},
 };
 
 pub(in crate::commands::ui) async fn read(store: &Store, cache: &RecordCache) -> Result<Section, CliError> {
@@ -29,30 +34,40 @@ pub(in crate::commands::ui) async fn read(store: &Store, cache: &RecordCache) ->
     let reader = LockReader::connect(store).await?;
     let locks = Locks::connect(store.clone(), Node::new(node_name::process())?).lazily().await?;
     // Returns a lock that is in use, and the name and the liveness of each holder.
-    let read = async |name: &str| {
-        let Some(lock) = reader.read(name).await? else { return Ok(None) };
-        let (key, mut holders) = (records::lock_key(name), Vec::new());
-        match &lock {
-            LockInfo::Lock(view) if !view.is_free() => {
-                for holder in &view.holders {
-                    holders.push((holder.node.clone(), liveness(holder, &locks, store, cache).await?));
-                }
-                // A holder may have released the lock and ended its session since the first read.
-                if holders.iter().any(|(_, liveness)| matches!(liveness, Liveness::Expired(_))) {
-                    cache.forget(&key);
-                    let current = locks.observe(name).await?.map(|view| view.holders).unwrap_or_default();
-                    holders.retain(|(node, _)| current.iter().any(|holder| holder.node == *node));
-                }
-            }
-            LockInfo::Lease(view) if view.state == LeaseState::Held && !is_shard(name) => {
-                let liveness = Liveness::read(store, cache, &key, view.ttl.get()).await?;
-                holders.push((view.holder.name().to_owned(), liveness));
-            }
-            _ => return Ok(None),
+    let with_holders = async |view: LockView, key: &str| {
+        let mut holders = Vec::new();
+        for holder in &view.holders {
+            holders.push((holder.node.clone(), liveness(holder, &locks, store, cache).await?));
         }
-        Ok(Some((lock, holders)))
+        // A holder may have released the lock and ended its session since the first read.
+        if holders.iter().any(|(_, liveness)| matches!(liveness, Liveness::Expired(_))) {
+            cache.forget(key);
+            let current = in_table(&locks, view.table.as_deref()).observe(&view.name).await?;
+            let current = current.map(|view| view.holders).unwrap_or_default();
+            holders.retain(|(node, _)| current.iter().any(|holder| holder.node == *node));
+        }
+        Ok::<_, leasehold::Error>((LockInfo::Lock(view), holders))
+    };
+    let read = async |name: &str| match (reader.read(None, name).await?, records::lock_key(name)) {
+        (Some(LockInfo::Lock(view)), key) if !view.is_free() => with_holders(view, &key).await.map(Some),
+        (Some(LockInfo::Lease(view)), key) if view.state == LeaseState::Held && !is_shard(name) => {
+            let holder =
+                (view.holder.name().to_owned(), Liveness::read(store, cache, &key, view.ttl.get()).await?);
+            Ok(Some((LockInfo::Lease(view), vec![holder])))
+        }
+        _ => Ok(None),
+    };
+    let read_table = async |record: &str| {
+        let (views, key) = (records::read_table_record(&locks, record).await?, records::lock_key(record));
+        try_join_all(views.into_iter().map(|view| with_holders(view, &key))).await.map(Some)
     };
     let mut held = read_each(&mut section, cache, locks.names(), read).await?;
+    held.extend(
+        read_each(&mut section, cache, records::table_records(&locks), read_table)
+            .await?
+            .into_iter()
+            .flatten(),
+    );
     // The page shows only the first rows.
     held.sort_by_key(|(lock, _)| !matches!(lock, LockInfo::Lock(view) if !view.queue.is_empty()));
     for (lock, holders) in held {
