@@ -71,6 +71,7 @@ pub struct Store {
     namespaces: Option<Arc<Namespaces>>,
     /// `None` for a store without layers.
     parts: Option<Arc<levels::Parts>>,
+    allows_plain_text: bool,
     /// Clones and namespaces share them. A layer can change values, so it starts new ones.
     turns: Arc<Turns<hot_key::HotKey>>,
 }
@@ -97,6 +98,7 @@ impl Store {
             open_moment: None,
             namespaces: None,
             parts: None,
+            allows_plain_text: false,
             turns: Arc::default(),
         }
     }

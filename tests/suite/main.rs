@@ -16,6 +16,7 @@ mod members;
 #[cfg(unix)]
 mod mission;
 mod open;
+mod plain_text;
 mod random_stacks;
 #[cfg(all(unix, feature = "maintenance"))]
 mod registry;

@@ -4,10 +4,7 @@
 
 use std::{process::Stdio, time::Duration};
 
-use leasehold::{
-    coordination::Cell,
-    log::{Log, Position},
-};
+use leasehold::{coordination::Cell, log::Log};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     process::Command,
@@ -48,7 +45,7 @@ async fn shop_lists_and_logs_orders_and_moves_points() {
         assert_eq!((status, &*text), expected, "{line} {body}");
     }
     let alarms = async {
-        let mut events = Log::open(&store, "orders").await.unwrap().read(Position::default()).follow();
+        let mut events = Log::open(&store, "orders").await.unwrap().read_all().follow();
         assert_eq!(events.next().await.unwrap().unwrap().json::<Vec<String>>().unwrap(), ["tea"]);
         let wallets = store.namespace("wallets").unwrap();
         let points = async || {

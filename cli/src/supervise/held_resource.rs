@@ -14,7 +14,7 @@ pub(crate) enum HeldResource {
         locks: Locks,
         held: Vec<Lock>,
         /// Set with the option `--once-per`.
-        run: Option<PeriodicRun>,
+        run: Option<Box<PeriodicRun>>,
     },
     /// The leadership of an election.
     Leadership(Box<Leadership>),

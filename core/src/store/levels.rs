@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::{Capabilities, Capability, Store};
+use crate::{Capabilities, Capability, Error, Result, Store};
 
 /// One level of a [`Store`]: the store without layers, or a layer.
 #[derive(Clone, Debug)]
@@ -101,5 +101,29 @@ impl Store {
             }
             Some(Parts::Combined(_, members)) => members.iter().any(|(_, it)| it.decrypts()),
         }
+    }
+
+    /// Lets this store receive the values of one that [decrypts](Self::decrypts), as plain text.
+    ///
+    /// Without it, this store cannot start to be a replica, a repository or another destination of
+    /// such values. A stack file without `encrypt` has the same effect.
+    #[must_use]
+    pub fn allow_plain_text(self) -> Self {
+        Self { allows_plain_text: true, ..self }
+    }
+
+    /// Checks that this store may start to receive copies of the values of `source`.
+    ///
+    /// # Errors
+    /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if they are encrypted there, and
+    /// this store neither encrypts them nor [allows plain text](Self::allow_plain_text).
+    pub fn check_plain_text_from(&self, source: &Self) -> Result<()> {
+        if self.allows_plain_text || !source.decrypts() || self.decrypts() {
+            return Ok(());
+        }
+        Err(Error::invalid_input(format!(
+            "the values are encrypted, but {self} would receive them as plain text, so nothing was copied; add the \
+             layer Encrypt to that store (or call `allow_plain_text`, to store plain text on purpose)"
+        )))
     }
 }

@@ -130,6 +130,16 @@ pub(crate) async fn agree_on_replicas(
     Found::new(members, located).await?.agree(members, settings, Some(is_hidden)).await
 }
 
+/// Refuses a `new` underlying store that would receive the decrypted values of another one.
+fn check_plain_text(members: &[Member<'_>], settings: &str, new: &Store) -> Result<()> {
+    let sources = match Kind::of_settings(settings) {
+        Some(Kind::Route) => &[],
+        Some(Kind::Mirror | Kind::Tiered) => &members[..1],
+        _ => members,
+    };
+    sources.iter().try_for_each(|source| new.check_plain_text_from(source.store))
+}
+
 /// Returns `true` if some stores have responded, and all of them are active parts of one clone.
 fn is_settled(located: &[Located]) -> bool {
     let mut records = located.iter().filter_map(|(_, record)| record.as_ref().ok()).peekable();
@@ -230,6 +240,10 @@ impl Found {
             known => {
                 if let Some(failure) = self.failures.iter().flatten().next() {
                     return Err(failure.clone());
+                }
+                let joining = (0..members.len()).filter(|it| self.lacks_record(*it)).map(|it| &members[it]);
+                for member in joining.filter(|member| known.is_none() || member.can_join) {
+                    check_plain_text(members, settings, member.store)?;
                 }
                 if let Some(is_hidden) = is_hidden.filter(|_| known.is_none()) {
                     let moves_keys =

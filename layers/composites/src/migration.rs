@@ -182,7 +182,10 @@ impl Migration {
                     let (reserved, [old, new]) = records::join(&old, &new).await?;
                     Stores::new(&old, &new, reserved, records.new)
                 }
-                None => start(&old, &new, end.is_offline).await?,
+                None => {
+                    new.check_plain_text_from(&old)?;
+                    start(&old, &new, end.is_offline).await?
+                }
             };
             let stores = Arc::new(stores);
             let store =

@@ -48,7 +48,8 @@ const MAX_FUTILE_ATTEMPTS: usize = 10;
 /// # Errors
 /// - [`InvalidInput`](leasehold_core::ErrorKind::InvalidInput) if the repository is the source, or
 ///   a part of it, or if the source is used through the layer `Atomic` and lacks it. Also for the
-///   reasons of [`check_source`](crate::SnapshotRepository::check_source).
+///   reasons of [`check_source`](crate::SnapshotRepository::check_source), and if the first
+///   snapshot of an encrypted source would be [plain text](Store::allow_plain_text).
 /// - [`Conflict`](leasehold_core::ErrorKind::Conflict) if the snapshot is deleted in the meantime,
 ///   or if another process continues it.
 /// - [`Corrupt`](leasehold_core::ErrorKind::Corrupt) if values cannot be read, or the source has
@@ -177,7 +178,22 @@ impl CreateSnapshot {
         self
     }
 
+    fn name(&self) -> String {
+        self.source_name
+            .clone()
+            .or_else(|| self.default_name.clone())
+            .unwrap_or_else(|| self.source.to_string())
+    }
+
     async fn run(self) -> Result<Snapshot> {
+        // A refusal would stop the backups that an earlier release has started.
+        if let Err(refusal) = self.repository.check_plain_text_from(&self.source)
+            && !SnapshotRepository::new(self.repository.clone())?
+                .has_plain_text(&self.source, &self.name())
+                .await?
+        {
+            return Err(refusal);
+        }
         let mut started = Box::pin(self.start()).await?;
         let id = match started.unfinished.source_id() {
             Some(id) => Some(id.to_owned()),
@@ -299,5 +315,18 @@ impl IntoFuture for CreateSnapshot {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(self.run())
+    }
+}
+
+impl SnapshotRepository {
+    /// Returns `true` if the repository has a snapshot of `source`, or of its `name`, in plain text.
+    ///
+    /// # Errors
+    /// The errors of [`series`](Self::series).
+    pub async fn has_plain_text(&self, source: &Store, name: &str) -> Result<bool> {
+        let all = self.series().await?;
+        let own = all.of_store(source, Some(name)).await?;
+        let named = all.snapshots().iter().filter(|snapshot| snapshot.source == name);
+        Ok(own.snapshots().iter().chain(named).any(Snapshot::is_plain_text))
     }
 }

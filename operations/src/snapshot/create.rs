@@ -78,11 +78,12 @@ impl Operation for Save {
                  through the stack file of the server",
             );
         }
-        let repository = SnapshotRepository::new(repository)?;
+        // The check below names the step for a stack file.
+        let repository = SnapshotRepository::new(repository.allow_plain_text())?;
         let name = self.name.clone().unwrap_or_else(|| name_of(&stack, &source.store));
         // A refusal would stop the backups that an earlier release has started.
         if exposes(&stack, &repository_stack).await
-            && !has_plain_values(&repository, &source.store, &name).await?
+            && !repository.has_plain_text(&source.store, &name).await?
         {
             return Err(refuse_plain_text(&repository_stack));
         }
@@ -181,14 +182,6 @@ impl Report for Snapshot {
         let (saved, all, new) = (values(self.values), size(self.bytes), size(self.new_bytes));
         Summary::new(snapshot_json(self)).line(format!("{}  {saved}, {all}, of which {new} are new", self.id))
     }
-}
-
-/// Returns `true` if `repository` has a snapshot of `source`, or of its `name`, in plain text.
-async fn has_plain_values(repository: &SnapshotRepository, source: &Store, name: &str) -> Result<bool> {
-    let all = repository.series().await?;
-    let own = all.of_store(source, Some(name)).await?;
-    let named = all.snapshots().iter().filter(|snapshot| snapshot.source == name);
-    Ok(own.snapshots().iter().chain(named).any(Snapshot::is_plain_text))
 }
 
 /// Warns if `stores` have values that a backup lacks, because no read returns them.

@@ -11,7 +11,7 @@ use super::{
     dry_run::divert_records,
     error::{at_line, in_file, redact_keys},
     members::open_members,
-    plain_text::check_new_members,
+    plain_text::{check_new_members, is_bare},
     settings::LayerSettings,
     source::{Source, TieredSource},
 };
@@ -184,7 +184,8 @@ async fn combine_members(
     members: Vec<(String, OpenStack)>,
     if_missing: IfMissing,
 ) -> Result<OpenStack> {
-    let stores: Vec<_> = members.iter().map(|(_, member)| member.store.clone()).collect();
+    // The check of the stack knows which of them are bare URLs, and names the step for a stack file.
+    let stores = Vec::from_iter(members.iter().map(|(_, member)| member.store.clone().allow_plain_text()));
     Box::pin(check_new_members(stack, &stores)).await?;
     let parts = parts(&stack.source, &members);
     let opened = match &stack.source {
@@ -234,7 +235,8 @@ async fn combine_members(
             stack
         }
     };
-    Ok(OpenStack { parts, ..opened })
+    let store = if is_bare(stack) { opened.store } else { opened.store.allow_plain_text() };
+    Ok(OpenStack { parts, store, ..opened })
 }
 
 /// Returns the stores between which the keys of `source` are divided, at any depth.

@@ -31,7 +31,7 @@ pub async fn exposes(from: &Stack, to: &Stack) -> bool {
     is_bare(to) && decrypts(from).await && !decrypts(to).await
 }
 
-fn is_bare(stack: &Stack) -> bool {
+pub(super) fn is_bare(stack: &Stack) -> bool {
     stack.file.is_none() && stack.layers.is_empty() && stack.kind().is_none()
 }
 

@@ -56,7 +56,7 @@ pub(super) async fn run(request: LockRequest, options: SuperviseArgs, url: &str)
         let held = supervise::with_wait_message(acquisition, reason).await?;
         let Some(period) = request.once_per else { return Ok(Some((held, None))) };
         let run = start_run(&store, &request.names[0], locks.node().name(), period).await?;
-        Ok(run.map(|run| (held, Some(run))))
+        Ok(run.map(|run| (held, Some(Box::new(run)))))
     });
     let result = match signals.run_until_terminated(deadline.enforce(&store, start)).await {
         Ok(Some((held, run))) => {

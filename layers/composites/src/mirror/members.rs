@@ -138,6 +138,9 @@ impl Mirror {
                     return Err(Identity::refuse_clone(&self.primary));
                 }
             }
+            if !is_known {
+                store.check_plain_text_from(&self.primary)?;
+            }
             if !is_known && has_foreign_key(store, &attributes).await? {
                 let message = "the store has keys, and is not a replica of this primary; use an empty store";
                 return Err(Error::invalid_input(message).with_store(store));

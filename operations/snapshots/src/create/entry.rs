@@ -41,10 +41,9 @@ impl CreateSnapshot {
     /// Adds the snapshot to the catalog, or finds the one to continue.
     pub(super) async fn start(&self) -> Result<Started> {
         let (repository, environment) = (&self.repository, self.repository.environment());
-        let name = self.source_name.clone().or_else(|| self.default_name.clone());
         let mut new = UnfinishedSnapshot {
             id: new_id(environment),
-            source: name.unwrap_or_else(|| self.source.to_string()),
+            source: self.name(),
             started: environment.clock.wall(),
             base: None,
             origin: None,
