@@ -137,7 +137,11 @@ async fn levels_have_the_layers_of_the_file_and_of_the_program() {
     let host = Host::new();
     let primary = host.stack(&host.url(), &format!("{ENCRYPT}, {{ namespace = {{ name = 'a/b' }} }}")).await;
     let primary = primary.layer(Compress::default()).layer(|inner| inner);
-    let mirror = Mirror::new(primary).copy(leasehold::open("mem:").await.unwrap()).open().await.unwrap();
+    let mirror = Mirror::new(primary)
+        .copy(leasehold::open("mem:").await.unwrap().allow_plain_text())
+        .open()
+        .await
+        .unwrap();
     let [level] = &mirror.store().levels()[..] else { panic!("a mirror is one level") };
     let names = |index: usize| Vec::from_iter(level.members[index].levels.iter().map(|it| it.name.as_str()));
     assert_eq!((&*level.name, &*level.members[1].role, names(1)), ("mirror", "copy 1", vec!["mem:"]));

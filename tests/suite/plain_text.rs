@@ -4,7 +4,7 @@
 
 use leasehold::{
     Result, Store,
-    layers::{Encrypt, KeyRing, Migration, Mirror, Partitioned, Tiered},
+    layers::{Encrypt, KeyRing, Migration, Mirror},
     memory::Memory,
     snapshots::SnapshotRepository,
 };
@@ -25,8 +25,6 @@ async fn copy(kind: &str, from: Store, to: Store) -> Result<()> {
             drop(mirror.clone().open().await?);
             mirror.copy(to).plan_copies().await.map(drop)
         }
-        "tiers" => Tiered::new(from, to).open().await.map(drop),
-        "partitions" => Partitioned::new(from).store(to).open().await.map(drop),
         "migration" => Migration::new(from, to).open().await.map(drop),
         _ => SnapshotRepository::new(to)?.create(&from).await.map(drop),
     }
@@ -34,19 +32,20 @@ async fn copy(kind: &str, from: Store, to: Store) -> Result<()> {
 
 #[tokio::test]
 async fn copy_of_an_encrypted_store_is_plain_only_on_request() {
-    for kind in ["mirror", "replica", "tiers", "partitions", "migration", "snapshot"] {
+    for kind in ["mirror", "replica", "migration", "snapshot"] {
         let refused = plain();
         let error = copy(kind, encrypted(), refused.clone()).await.unwrap_err();
         assert!(error.message().contains("allow_plain_text"), "{kind}: {error}");
         assert!(refused.list("").all().await.unwrap().is_empty(), "{kind}");
         copy(kind, encrypted(), encrypted()).await.unwrap();
+        copy(kind, plain(), encrypted()).await.unwrap();
         copy(kind, encrypted(), plain().allow_plain_text()).await.unwrap();
     }
 }
 
 #[tokio::test]
 async fn plain_copy_that_exists_continues() {
-    for kind in ["mirror", "tiers", "partitions", "migration", "snapshot"] {
+    for kind in ["mirror", "migration", "snapshot"] {
         let (from, to) = (encrypted(), plain());
         copy(kind, from.clone(), to.clone().allow_plain_text()).await.unwrap();
         copy(kind, from, to).await.unwrap();

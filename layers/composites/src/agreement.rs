@@ -133,8 +133,9 @@ pub(crate) async fn agree_on_replicas(
 /// Refuses a `new` underlying store that would receive the decrypted values of another one.
 fn check_plain_text(members: &[Member<'_>], settings: &str, new: &Store) -> Result<()> {
     let sources = match Kind::of_settings(settings) {
-        Some(Kind::Route) => &[],
-        Some(Kind::Mirror | Kind::Tiered) => &members[..1],
+        // A migration checks before its first write, and a hot store cannot have `Encrypt`.
+        Some(Kind::Route | Kind::Tiered | Kind::Migration) => &[],
+        Some(Kind::Mirror) => &members[..1],
         _ => members,
     };
     sources.iter().try_for_each(|source| new.check_plain_text_from(source.store))

@@ -319,7 +319,8 @@ impl IntoFuture for CreateSnapshot {
 }
 
 impl SnapshotRepository {
-    /// Returns `true` if the repository has a snapshot of `source`, or of its `name`, in plain text.
+    /// Returns `true` if the repository has a snapshot of `source`, or of its `name`, in plain
+    /// text.
     ///
     /// # Errors
     /// The errors of [`series`](Self::series).

@@ -172,5 +172,7 @@ pub(super) async fn open_new_member(cx: &Context, stack: &Stack, mode: Mode) -> 
 
 /// Returns `stores`, with an empty store in memory in place of each missing one.
 pub(super) fn with_stand_ins(stores: &[Option<Store>]) -> Vec<Store> {
-    stores.iter().map(|store| store.clone().unwrap_or_else(|| Store::new(Memory::new()))).collect()
+    let stores = stores.iter().map(|store| store.clone().unwrap_or_else(|| Store::new(Memory::new())));
+    // The check of the stack names the step for a stack file.
+    stores.map(Store::allow_plain_text).collect()
 }

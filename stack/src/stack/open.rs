@@ -184,7 +184,8 @@ async fn combine_members(
     members: Vec<(String, OpenStack)>,
     if_missing: IfMissing,
 ) -> Result<OpenStack> {
-    // The check of the stack knows which of them are bare URLs, and names the step for a stack file.
+    // The check of the stack knows which of them are bare URLs, and names the step for a stack
+    // file.
     let stores = Vec::from_iter(members.iter().map(|(_, member)| member.store.clone().allow_plain_text()));
     Box::pin(check_new_members(stack, &stores)).await?;
     let parts = parts(&stack.source, &members);

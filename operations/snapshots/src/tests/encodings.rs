@@ -8,7 +8,12 @@ use leasehold_core::{
 use leasehold_formats::snapshots::{CATALOG, DATA};
 use leasehold_layers::{Compress, Encrypt, Fault, FaultInjection, KeyRing, OperationKind, Verify};
 
-use super::{copy, repository, restored, stores, values};
+use super::{copy, restored, stores, values};
+use crate::SnapshotRepository;
+
+fn repository(store: &Store) -> SnapshotRepository {
+    super::repository(&store.clone().allow_plain_text())
+}
 
 /// Adds `Encrypt` with the keys whose ids are these digits. The first one encrypts.
 fn encrypted(store: &Store, ids: &[u8]) -> Store {
