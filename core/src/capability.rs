@@ -107,6 +107,7 @@ pub struct Capabilities {
     is_volatile: bool,
     has_single_puts: bool,
     adds_by_swap: bool,
+    adds_serially: bool,
     has_limited_calls: bool,
     encoding: Encoding,
     inode: Inode,
@@ -154,6 +155,7 @@ impl Capabilities {
             is_volatile: false,
             has_single_puts: false,
             adds_by_swap: false,
+            adds_serially: false,
             has_limited_calls: false,
             encoding: Encoding::PLAIN,
             inode: NO_INODE,
@@ -199,9 +201,9 @@ impl Capabilities {
         self.has_single_puts
     }
 
-    /// Declares that each increment of a key needs a write of its own, as in a bucket or a file.
+    /// Declares that an increment is a read and a conditional write, as in each bucket.
     ///
-    /// Concurrent increments of one key then share that write, instead of racing or waiting.
+    /// Concurrent increments of one key then share these requests, instead of racing.
     #[must_use]
     pub const fn with_adding_by_swap(self) -> Self {
         Self { adds_by_swap: true, ..self }
@@ -210,6 +212,19 @@ impl Capabilities {
     /// Returns `true` if the store has [declared that](Self::with_adding_by_swap).
     pub const fn adds_by_swap(&self) -> bool {
         self.adds_by_swap
+    }
+
+    /// Declares that the store adds by itself, but flushes each increment of a key before the next.
+    ///
+    /// Concurrent increments of one key then share a write, instead of waiting for each other.
+    #[must_use]
+    pub const fn with_serial_adding(self) -> Self {
+        Self { adds_serially: true, ..self }
+    }
+
+    /// Returns `true` if the store has [declared that](Self::with_serial_adding).
+    pub const fn adds_serially(&self) -> bool {
+        self.adds_serially
     }
 
     /// Declares that calls wait for a limit, so that [jobs](crate::job) send fewer at a time.
@@ -292,6 +307,7 @@ impl Capabilities {
             is_volatile: self.is_volatile || other.is_volatile,
             has_single_puts: self.has_single_puts && other.has_single_puts,
             adds_by_swap: self.adds_by_swap || other.adds_by_swap,
+            adds_serially: self.adds_serially || other.adds_serially,
             has_limited_calls: self.has_limited_calls || other.has_limited_calls,
             encoding: self.encoding.beside(other.encoding),
             inode: NO_INODE,

@@ -313,12 +313,14 @@ impl Store {
     ///
     /// # Cost
     /// One request, or a read and a conditional write on a store that cannot add. There, and on a
-    /// directory or PostgreSQL, concurrent increments of one sign through this store, its clones and
-    /// its namespaces share them.
+    /// directory or PostgreSQL, concurrent increments of one sign through this store, its clones
+    /// and its namespaces share them.
     pub async fn increment(&self, key: impl IntoKey + Send, delta: i64) -> Result<i64> {
         let key = key.into_written_key()?;
-        match self.adapter.capabilities().adds_by_swap() || self.adapter.backend_of(&key) == Backend::Bucket {
-            true => Box::pin(self.increment_in_turn(&key, delta)).await,
+        let capabilities = self.adapter.capabilities();
+        let swaps = capabilities.adds_by_swap() || self.adapter.backend_of(&key) == Backend::Bucket;
+        match swaps || capabilities.adds_serially() {
+            true => Box::pin(self.increment_in_turn(&key, delta, swaps)).await,
             false => self.adapter.increment(&key, delta).await,
         }
     }

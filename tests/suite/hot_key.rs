@@ -275,3 +275,16 @@ async fn transactions_take_turns_and_a_failed_commit_spares_the_others() {
     assert_eq!((results.iter().flatten().count(), store.get_json("total").await.unwrap()), (63, Some(63)));
     assert!(calls.snapshot().total() < 64 * 5, "{}", calls.snapshot().total());
 }
+
+#[tokio::test(start_paused = true)]
+async fn transactions_do_not_wait_for_the_timeouts_of_each_other() {
+    let environment = TestClock::paused().environment();
+    let faults = FaultInjection::new().with_environment(environment.clone()).latency(SECOND);
+    let store = Store::new(Memory::new()).with_environment(environment).layer(faults.clone());
+    faults.times(64, OperationKind::Batch, Fault::LoseRequest);
+    let add = |()| {
+        store.transaction(|tx| async move { tx.put_json("n", &(tx.get_json("n").await?.unwrap_or(0) + 1)) })
+    };
+    let (results, time): (Vec<Result<()>>, _) = timed(join_all([(); 64].map(add))).await;
+    assert!(results.iter().all(Result::is_err) && time < 8 * SECOND, "{time:?}");
+}

@@ -16,7 +16,7 @@ use crate::{list::Listing, process_registry::FsProcessRegistry, read, store::Fs,
 impl StorageAdapter for Fs {
     fn capabilities(&self) -> Capabilities {
         let mut capabilities = Capabilities::none(self.0.limits)
-            .with_adding_by_swap()
+            .with_serial_adding()
             .with(Capability::Linearizable)
             .with(Capability::ExactListSizes)
             .with(Capability::ConditionalPut)

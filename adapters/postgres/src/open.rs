@@ -136,7 +136,7 @@ impl PostgresBuilder {
         }
         let listener = listener.filter(|_| database.notifies);
         let mut capabilities = Capabilities::none(self.limits)
-            .with_adding_by_swap()
+            .with_serial_adding()
             .with(Capability::Linearizable)
             .with(Capability::ConditionalPut)
             .with(Capability::ConditionalDelete)

@@ -41,11 +41,11 @@ const DELETE: &str = "SELECT {delete}($1, $2, $3, $4), {durable} {filtered}";
 
 /// Performs [`PUT`] for each element of the arrays, in their order. A subquery runs only once.
 const PUT_ALL: &str = "SELECT {put}(id, key, value, bytes, attributes::jsonb, absent, expected, false),
-     (SELECT ({durable} true) IS NULL), (SELECT {filtered}) FROM unnest($1, $2, $3, $4, $5, $6, $7)
+     {durable} (SELECT {filtered}) FROM unnest($1, $2, $3, $4, $5, $6, $7)
      WITH ORDINALITY AS run(id, key, value, bytes, attributes, absent, expected, n) ORDER BY n";
 
 /// Deletes each key in `$1` that has the version in `$2`.
-const DELETE_ALL: &str = "SELECT {delete}(NULL, key, expected, false), (SELECT ({durable} true) IS NULL),
+const DELETE_ALL: &str = "SELECT {delete}(NULL, key, expected, false), {durable}
      (SELECT {filtered}) FROM unnest($1, $2) WITH ORDINALITY AS run(key, expected, n) ORDER BY n";
 
 /// Adds `$3` to the counter `$2`.
@@ -89,7 +89,8 @@ const ONE: &str = "{filtered} FROM (SELECT) AS one LEFT JOIN {values} ON key = $
 /// Has one row for each element of the arrays. The limit makes the server look each key up.
 const ALL: &str = "(SELECT {filtered})
      FROM unnest($1, $2, $3, $4) WITH ORDINALITY AS run(wanted, known, start, count, n)
-     LEFT JOIN LATERAL (SELECT * FROM {values} WHERE key = wanted LIMIT 1) AS found ON true ORDER BY n";
+     LEFT JOIN LATERAL (SELECT version, modified, value, bytes, attributes FROM {values}
+         WHERE key = run.wanted LIMIT 1) AS found ON true ORDER BY n";
 
 const WHOLE: &str = "CASE WHEN version IS DISTINCT FROM $2 THEN value END,
      CASE WHEN version IS DISTINCT FROM $2 THEN bytes END";

@@ -117,10 +117,13 @@ impl Store {
     }
 
     /// Adds `delta` on a store whose increments of one key would race, or wait for each other.
-    pub(super) async fn increment_in_turn(&self, key: &Key, delta: i64) -> Result<i64> {
-        let Some(mut caller) = self.caller(key) else { return self.adapter.increment(key, delta).await };
+    pub(super) async fn increment_in_turn(&self, key: &Key, delta: i64, swaps: bool) -> Result<i64> {
+        // An increment that cannot lose a race need not wait for updates and transactions.
+        let line =
+            Key::from_stored(format!("{key}/+")).ok().filter(|_| !swaps).unwrap_or_else(|| key.clone());
+        let Some(mut caller) = self.caller(&line) else { return self.adapter.increment(key, delta).await };
         if !caller.place.is_alone() {
-            let (mut write, offset) = self.join_write(&caller, key, delta);
+            let (mut write, offset) = self.join_write(&caller, &line, key, delta);
             let (before, total) = loop {
                 let timer = self.environment.clock.sleep(POLL_INTERVAL);
                 if let Either::Left((output, _)) = select(&mut write, timer).await {
@@ -143,9 +146,9 @@ impl Store {
     /// Adds `delta` to a write that is not sent yet. Returns the write, and its total so far.
     ///
     /// Each caller polls the write, so it continues if some of them are dropped.
-    fn join_write(&self, caller: &Caller, key: &Key, delta: i64) -> (Shared<Write>, i64) {
+    fn join_write(&self, caller: &Caller, line: &Key, key: &Key, delta: i64) -> (Shared<Write>, i64) {
         let (total, writer) =
-            (Arc::new(Mutex::new(Some(delta))), self.caller(key).expect("the key takes turns"));
+            (Arc::new(Mutex::new(Some(delta))), self.caller(line).expect("the key takes turns"));
         // It is created outside of the lock, because its drop needs that lock.
         let new = self.clone().send_total(writer, key.clone(), total.clone()).boxed().shared();
         caller.place.shared(|key| {

@@ -92,9 +92,12 @@ impl Store {
                 result.and_then(|value| failure.map_or(Ok(value), |error| Err(context(error).into())));
             let is_final = match result.is_ok() && accesses.has_writes() {
                 // The earlier writers of the key have probably changed what `body` has read.
-                true if callers.is_empty() && self.take_turn(&accesses, &mut callers).await => continue,
-                true => match callers.first() {
-                    Some(caller) => caller.place.run(Box::pin(self.commit(accesses))).await,
+                true if callers.is_empty() && self.take_turn(&accesses, &mut callers).await => {
+                    callers[0].check_earlier_write().map_err(context)?;
+                    continue;
+                }
+                true => match callers.first_mut() {
+                    Some(caller) => caller.write(Box::pin(self.commit(accesses))).await,
                     None => Box::pin(self.commit(accesses)).await,
                 },
                 false => self.validate(&accesses).await,
@@ -107,12 +110,13 @@ impl Store {
         Err(context(backoff.exhausted()).into())
     }
 
-    /// Becomes a caller of the written keys, and waits for the turn of the one that then comes
+    /// Becomes a caller of the updated keys, and waits for the turn of the one that then comes
     /// first in `callers`. Returns whether it had to wait.
     ///
-    /// One turn cannot cause a deadlock. A key with other callers is the probable cause of conflicts.
+    /// One turn cannot cause a deadlock. A key with other callers is the probable cause of
+    /// conflicts.
     async fn take_turn(&self, accesses: &AccessSet, callers: &mut Vec<Caller>) -> bool {
-        callers.extend(accesses.writes().take(MAX_WATCHED_KEYS).filter_map(|key| self.caller(key)));
+        callers.extend(accesses.updates().take(MAX_WATCHED_KEYS).filter_map(|key| self.caller(key)));
         callers.sort_by_key(|caller| caller.place.is_alone());
         let Some(first) = callers.first_mut() else { return false };
         first.place.take_turn(&*self.environment().clock).await

@@ -57,9 +57,9 @@ impl AccessSet {
         reads.map(|(key, value)| (key, value.as_ref().map(|value| &value.metadata.version))).collect()
     }
 
-    /// Returns the keys that were written.
-    pub(crate) fn writes(&self) -> impl Iterator<Item = &Key> {
-        self.0.iter().filter(|access| access.written.is_some()).map(|access| &access.key)
+    /// Returns the keys that were read and written.
+    pub(crate) fn updates(&self) -> impl Iterator<Item = &Key> {
+        self.0.iter().filter(|access| access.read.is_some() && access.written.is_some()).map(|it| &it.key)
     }
 
     /// Returns the keys that were written without a read.

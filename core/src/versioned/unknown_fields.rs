@@ -18,6 +18,7 @@ use crate::{Bytes, Change, Error, Json, Result};
 #[derive(Debug)]
 pub struct UnknownFields {
     root: Part,
+    written: String,
     rewrite: Rewrite,
 }
 
@@ -28,7 +29,7 @@ impl UnknownFields {
     pub fn find<T: Serialize + DeserializeOwned>(stored: &[u8], written: &[u8]) -> Option<Self> {
         let rewrite: Rewrite = |json| serde_json::to_string(&serde_json::from_str::<T>(json).ok()?).ok();
         let root = (stored != written).then(|| Search::run(&text(stored), &text(written), rewrite))??;
-        Some(Self { root, rewrite })
+        Some(Self { root, written: text(written).into(), rewrite })
     }
 
     /// Adds the members to `json`, the value after an update.
@@ -37,12 +38,16 @@ impl UnknownFields {
     /// Returns [`InvalidInput`](crate::ErrorKind::InvalidInput) if the place of one is uncertain.
     pub fn restore(&self, json: &[u8]) -> Result<Bytes> {
         let json = text(json);
-        let mut edits = Edits::new(&json);
-        self.root.restore(&json, &mut edits).map_err(cannot_keep)?;
+        let (mut edits, mut removed) = (Edits::new(&json), Vec::new());
+        self.root.restore(&json, &mut edits, &mut removed).map_err(cannot_keep)?;
+        if let Some(part) = removed.into_iter().find(|part| part.has_moved(&self.written, &json)) {
+            return Err(cannot_keep(part));
+        }
         let restored = edits.apply();
         // Another variant of an enum can know a name that the former one has ignored.
-        let [with, without] = [&*restored, &*json].map(|json| Some(unordered(&(self.rewrite)(json)?)));
-        if with == without { Ok(restored.into()) } else { Err(cannot_keep(&self.root)) }
+        let [with, without] = [&*restored, &*json].map(self.rewrite);
+        let is_same = with == without || with.as_deref().map(unordered) == without.as_deref().map(unordered);
+        if is_same { Ok(restored.into()) } else { Err(cannot_keep(&self.root)) }
     }
 }
 

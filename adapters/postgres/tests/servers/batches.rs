@@ -20,6 +20,7 @@ async fn run_of_puts_is_one_statement() {
 async fn each_operation_of_a_run_has_its_own_result() {
     let Some(server) = Server::shared() else { return };
     let (store, key) = (server.open("results").await, |name| Key::new(name).unwrap());
+    server.execute("ALTER TABLE results ADD n bigint, ADD count bigint").await;
     let (old, invalid) = (store.put("b", "old").await.unwrap(), Version::new("no uuid"));
     let put = |name, value: &'static str, condition: Precondition| {
         Operation::Put(key(name), value.into(), condition.into())

@@ -15,6 +15,8 @@ pub(super) enum Part {
         nested: Vec<(String, Self)>,
         /// The known members that were not null before the update.
         known: BTreeSet<String>,
+        /// The JSON of the known members before the update.
+        written: String,
     },
     /// The elements by their [`unordered`] JSON before the update. Several can have the same.
     List(BTreeMap<String, Vec<Option<Self>>>),
@@ -24,17 +26,25 @@ pub(super) enum Part {
 
 impl Part {
     /// Adds the unknown members to `json`. Fails with the part whose place is uncertain.
-    pub(super) fn restore<'a>(&self, json: &'a str, edits: &mut Edits<'a>) -> Result<(), &Self> {
+    ///
+    /// `removed` receives the parts that `json` lacks.
+    pub(super) fn restore<'a, 'p>(
+        &'p self,
+        json: &'a str,
+        edits: &mut Edits<'a>,
+        removed: &mut Vec<&'p Self>,
+    ) -> Result<(), &'p Self> {
         match self {
-            Self::Object { unknown, nested, known } => {
+            Self::Object { unknown, nested, known, .. } => {
                 let Some(members) = members(json) else { return Ok(()) };
-                let has_new = members.iter().any(|(name, json)| *json != "null" && !known.contains(name));
+                let has_new =
+                    members.iter().any(|(name, json)| json.starts_with(['{', '[']) && !known.contains(name));
                 for (name, part) in nested {
                     match members.get(name).filter(|json| **json != "null") {
-                        Some(json) => part.restore(json, edits)?,
+                        Some(json) => part.restore(json, edits, removed)?,
                         // The new member can be the removed one.
                         None if has_new && known.contains(name) => return Err(part),
-                        None => {}
+                        None => removed.push(part),
                     }
                 }
                 let missing = unknown.iter().filter(|(name, _)| !members.contains_key(name));
@@ -56,8 +66,9 @@ impl Part {
                     if kept.len() < parts.len() && (has_new || is_ambiguous) {
                         return Err(example);
                     }
+                    removed.extend(parts.iter().skip(kept.len()).flatten());
                     for (part, json) in parts.iter().zip(kept) {
-                        part.iter().try_for_each(|part| part.restore(json, edits))?;
+                        part.iter().try_for_each(|part| part.restore(json, edits, removed))?;
                     }
                 }
             }
@@ -66,6 +77,13 @@ impl Part {
             Self::Unordered { .. } => {}
         }
         Ok(())
+    }
+
+    /// Returns whether this removed part of `before` is an object that `after` has elsewhere.
+    pub(super) fn has_moved(&self, before: &str, after: &str) -> bool {
+        let Self::Object { written, .. } = self else { return false };
+        let count = if written.is_empty() { 0 } else { after.matches(written).count() };
+        count > 0 && count >= before.matches(written).count()
     }
 
     /// Returns the name of one of the unknown members.

@@ -70,6 +70,21 @@ fn entry_keeps_its_members_unless_it_may_have_moved() {
 }
 
 #[test]
+fn object_that_moves_to_another_field_is_refused() {
+    #[derive(Serialize, Deserialize)]
+    struct Work {
+        open: BTreeMap<u8, Item>,
+        next: Vec<Item>,
+        done: Vec<Item>,
+    }
+    let stored = r#"{"open":{"1":{"n":1,"a":1},"2":{"n":1}},"next":[{"n":2,"b":1}],"done":[]}"#;
+    let run = |change: fn(&mut Work)| update(stored, change);
+    assert_eq!(run(|it| it.done.extend(it.open.remove(&1))).unwrap_err(), "a");
+    assert_eq!(run(|it| it.done.append(&mut it.next)).unwrap_err(), "b");
+    run(|it| _ = it.open.remove(&1)).unwrap();
+}
+
+#[test]
 fn set_never_gives_a_member_to_another_element() {
     let elements = Vec::from_iter((0..50).map(|n| format!(r#"{{"n":{n},"gift":{n}}}"#)));
     let stored = format!("[{}]", elements.join(","));
@@ -130,6 +145,51 @@ fn members_inside_an_alias_or_a_skipped_value_are_kept() {
     assert_eq!(update(stored, |_: &mut Declared| ()).unwrap(), expected);
     let expected = r#"{"new":[{"n":1,"a":1}],"item":{"n":4,"b":2},"c":3}"#;
     assert_eq!(update(stored, |it: &mut Declared| it.item.n = 4).unwrap(), expected);
+}
+
+#[test]
+fn dropped_field_never_returns() {
+    #[derive(Serialize, Deserialize)]
+    struct Migrated<T> {
+        #[serde(default = "Option::default", skip_serializing)]
+        old: Option<T>,
+    }
+    let stored = r#"{"old":{"n":5,"currency":"EUR"},"a":1}"#;
+    assert_eq!(update(stored, |it: &mut Migrated<Item>| assert!(it.old.is_some())).unwrap(), r#"{"a":1}"#);
+    assert_eq!(update(stored, |_: &mut Migrated<serde_json::Value>| ()).unwrap(), r#"{"a":1}"#);
+}
+
+#[test]
+fn member_never_follows_an_object_that_looks_alike() {
+    #[derive(Default, Serialize, Deserialize)]
+    #[serde(default)]
+    struct Twins {
+        a: Declared,
+        b: Item,
+        #[serde(alias = "old")]
+        new: Item,
+    }
+    let stored = r#"{"a":{"n":1,"dropped":"x"},"b":{"n":1,"dropped":"y"}}"#;
+    assert!(update(stored, |_: &mut Twins| ()).unwrap().contains(r#""b":{"n":1,"dropped":"y"}"#));
+    assert_eq!(update(r#"{"old":{"n":0,"x":1}}"#, |_: &mut Twins| ()).unwrap_err(), "x");
+}
+
+#[test]
+fn other_spellings_and_unrelated_fields_refuse_nothing() {
+    #[derive(Default, Serialize, Deserialize)]
+    struct Line {
+        name: String,
+        price: f64,
+    }
+    let push = |all: &mut Vec<Line>| all.push(Line::default());
+    assert!(update(r#"[{"name":"caf\u00e9","price":10,"x":1}]"#, push).unwrap().contains(r#""x":1"#));
+    #[derive(Serialize, Deserialize)]
+    struct Job {
+        item: Option<Item>,
+        error: Option<u8>,
+    }
+    let fail = |job: &mut Job| (job.item, job.error) = (None, Some(1));
+    assert_eq!(update(r#"{"item":{"n":1,"x":1}}"#, fail).unwrap(), r#"{"item":null,"error":1}"#);
 }
 
 #[test]
