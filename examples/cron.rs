@@ -37,7 +37,7 @@ async fn main() -> Result<()> {
 async fn machine(store: &Store, name: &str) -> Result<()> {
     let locks = Locks::connect(store.clone(), Node::new(name)?).await?;
     loop {
-        let lock = locks.exclusive("report").await?;
+        let mut lock = locks.exclusive("report").await?;
         let runs = store.list("reports/").await?.len();
         if runs == RUNS {
             return locks.close().await;

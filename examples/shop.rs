@@ -1,9 +1,8 @@
-//! Shows a shop on a bare bucket, with three uses of alarms: carts expire, each order reaches a log,
-//! and points move between wallets. `routed_service` has the probes and the orderly stop.
+//! Shows a shop on a bare bucket, with three uses of alarms: carts expire, each order reaches a
+//! log, and points move between wallets. `routed_service` has the probes and the orderly stop.
 //!
 //! ```sh
-//! cargo build -p leasehold --example shop --features log,s3
-//! leasehold init fs:cluster                      # for several machines: s3://my-bucket
+//! cargo build -p leasehold --example shop --features log,s3 && leasehold init fs:cluster
 //! for port in 7001 7002; do target/debug/examples/shop fs:cluster 127.0.0.1:$port & done
 //! curl -d '{"add":"tea"}' 127.0.0.1:7001/acme/17
 //! curl -d '"checkout"' 127.0.0.1:7002/acme/17
@@ -11,10 +10,8 @@
 //! curl -d '{"send":["bob",5]}' 127.0.0.1:7001/ada
 //! ```
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::{Duration, SystemTime, UNIX_EPOCH},
-};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use axum::{
     Router,
@@ -25,7 +22,7 @@ use axum::{
 };
 use hyper_util::{client::legacy as http, rt::TokioExecutor};
 use leasehold::{
-    Error, ErrorKind, Json, Result,
+    Clock, Error, ErrorKind, Json, Result, SystemClock,
     coordination::{Cell, Node, membership::NodeMetadata, shards},
     log::{Log, Message, Writer},
 };
@@ -36,7 +33,6 @@ use tokio::net::TcpListener;
 const TIMEOUT: Duration = Duration::from_secs(20);
 const CART_LIFETIME: Duration = Duration::from_secs(30 * 60);
 const CREDIT: i64 = 100;
-
 type Client = http::Client<http::connect::HttpConnector, Body>;
 
 #[derive(Default, Serialize, Deserialize)]
@@ -74,7 +70,8 @@ async fn handle(shard: LocalShard, key: &str, command: Command) -> Result<()> {
     match command {
         Command::Add(item) => {
             let add = move |order: &mut Order| {
-                (order.due, _) = (Some(SystemTime::now() + CART_LIFETIME), order.items.insert(item.clone()));
+                order.items.insert(item.clone());
+                order.due = Some(SystemClock.wall() + CART_LIFETIME);
                 if order.is_placed { Err(refusal("the order is placed")) } else { Ok(()) }
             };
             order.try_update(add).await
@@ -112,10 +109,10 @@ async fn handle(shard: LocalShard, key: &str, command: Command) -> Result<()> {
 /// Erases an expired cart, or appends the event of an order at least once.
 async fn expire_or_announce(events: Writer, order: Cell<Order>) -> Result<()> {
     let Some(items) = order.read(|it| it.is_placed.then(|| it.items.clone())).await? else {
-        let has_expired = |it: &Order| !it.is_placed && it.due <= Some(SystemTime::now());
+        let has_expired = |it: &Order| !it.is_placed && it.due <= Some(SystemClock.wall());
         return order.erase_if(has_expired).await.map(drop);
     };
-    events.append(Message::new(Json(items)).key(order.name().as_str())).await?;
+    events.append(Message::new(Json(items)).key(order.name().to_string())).await?;
     order.update(|order| order.due = None).await
 }
 
@@ -134,8 +131,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let [_, url, address] = &Vec::from_iter(std::env::args())[..] else {
         return Err("pass the URL of a store, and an address such as 127.0.0.1:7001".into());
     };
-    let (store, for_clients) =
-        (leasehold::open(url).await?.namespace("shop")?, TcpListener::bind(address).await?);
+    let store = leasehold::open(url).await?.namespace("shop")?;
+    let for_clients = TcpListener::bind(address).await?;
     let address = for_clients.local_addr()?;
     let for_peers = TcpListener::bind((address.ip(), 0)).await?;
     let mut connector = http::connect::HttpConnector::new();
@@ -153,18 +150,15 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let (owner, entry) = (router.clone(), router.clone());
     let accept = async move |body: Bytes| {
         let (key, command): (String, _) = Json::from_bytes(&body).map_err(failed)?;
-        let shard =
-            owner.local(&key).map_err(failed)?.ok_or((StatusCode::MISDIRECTED_REQUEST, String::new()))?;
-        handle(shard, &key, command).await.map_err(failed)
+        let not_owner = (StatusCode::MISDIRECTED_REQUEST, String::new());
+        handle(owner.local(&key).map_err(failed)?.ok_or(not_owner)?, &key, command).await.map_err(failed)
     };
     let route = async move |Path(key): Path<String>, body: Bytes| {
         let command = Json::from_bytes(&body).ok().filter(|it| !matches!(it, Command::Receive { .. }));
         let command = command.ok_or((StatusCode::BAD_REQUEST, "send add, checkout or send".into()))?;
         let local = |shard| handle(shard, &key, command.clone());
-        entry
-            .call(&key, TIMEOUT, local, |owner| forward(&client, owner, &key, &command))
-            .await
-            .map_err(failed)
+        let remote = |owner| forward(&client, owner, &key, &command);
+        entry.call(&key, TIMEOUT, local, remote).await.map_err(failed)
     };
     let orders = store.namespace("orders")?;
     let list = async move |Path(tenant): Path<String>| {
@@ -184,10 +178,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
 async fn forward(client: &Client, owner: Peer, key: &str, command: &Command) -> Result<Forwarded<()>> {
     let unknown = |problem: String| Error::new(ErrorKind::Unavailable, problem).indeterminate();
-    let request = Request::post(format!("http://{}/", owner.address().unwrap_or_default()));
-    let request =
-        request.body(Json((key, command)).to_bytes()?.into()).map_err(|it| unknown(it.to_string()))?;
-    let (head, body) = match client.request(request).await {
+    let url = format!("http://{}/", owner.address().unwrap_or_default());
+    let request = Request::post(url).body(Json((key, command)).to_bytes()?.into());
+    let (head, body) = match client.request(request.map_err(|it| unknown(it.to_string()))?).await {
         Err(error) if error.is_connect() => return Ok(Forwarded::ConnectFailed),
         response => response.map_err(|error| unknown(error.to_string()))?.into_parts(),
     };
@@ -202,8 +195,6 @@ async fn forward(client: &Client, owner: Peer, key: &str, command: &Command) -> 
 
 fn failed(error: Error) -> (StatusCode, String) {
     let is_refused = error.kind() == ErrorKind::InvalidInput && !error.is_indeterminate();
-    (
-        if is_refused { StatusCode::BAD_REQUEST } else { StatusCode::INTERNAL_SERVER_ERROR },
-        error.message().into(),
-    )
+    let status = if is_refused { StatusCode::BAD_REQUEST } else { StatusCode::INTERNAL_SERVER_ERROR };
+    (status, error.message().into())
 }

@@ -91,7 +91,7 @@ impl ConditionalWrite<'_> {
         let mut unknown = false;
         let qualified = |error: Error, unknown| if unknown { error.indeterminate() } else { error };
         for attempt in 0..MAX_ATTEMPTS {
-            let permit = self.limit.map(|limit| limit.acquire(Access::Write, &*environment.clock));
+            let permit = self.limit.map(|limit| limit.acquire(Access::Write, self.store));
             let permit = OptionFuture::from(permit).await;
             let limit = time_left().map_err(|error| qualified(error, unknown))?;
             let put = self.store.put(self.key, self.bytes.clone()).precondition(precondition.clone());

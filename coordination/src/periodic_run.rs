@@ -14,7 +14,7 @@ const AGE_RESOLUTION: Duration = Duration::from_secs(2);
 /// The time after which the record of a run is sent again, because its connection may be dropped.
 const FIRST_PUT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The format of [`LastRun`].
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 /// The duration in the record of a job that has never succeeded. It exceeds every period, so all
 /// releases run the job. It is the largest integer that every JSON parser reads exactly.
 const NEVER_SUCCEEDED_MS: u64 = (1 << 53) - 1;
@@ -91,11 +91,13 @@ impl PeriodicRun {
     pub async fn succeeded(&self) -> Result<()> {
         let clock = &*self.store.environment().clock;
         let duration = clock.boottime().saturating_sub(self.started);
+        let ended = clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default();
         let run = LastRun {
             format: FORMAT,
             node: self.node.clone(),
             duration_ms: duration.as_millis().try_into().unwrap_or(u64::MAX),
-            ended: clock.wall().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(),
+            ended: ended.as_secs(),
+            ended_ms: ended.subsec_millis(),
         };
         // Only the holder of the lock writes this key, so an unknown outcome allows a second put.
         let put = || self.store.put(&self.key, Json(&run)).into_future();
@@ -114,6 +116,9 @@ struct LastRun {
     duration_ms: u64,
     /// The end on the clock of the node, in seconds since 1970.
     ended: u64,
+    /// The milliseconds after that second. Format 1 lacks them.
+    #[serde(default)]
+    ended_ms: u32,
 }
 
 impl LastRun {
@@ -121,7 +126,8 @@ impl LastRun {
     /// is too far in the future for a run of this `period`.
     fn age_by_hosts(&self, now: SystemTime, period: Duration) -> Option<Duration> {
         let now = now.duration_since(UNIX_EPOCH).unwrap_or_default();
-        let ended = Duration::from_secs(self.ended);
+        let ended =
+            Duration::from_secs(self.ended).saturating_add(Duration::from_millis(self.ended_ms.into()));
         (ended.saturating_sub(now) <= period.max(MAX_CLOCK_DIFFERENCE)).then(|| now.saturating_sub(ended))
     }
 }
@@ -130,7 +136,13 @@ impl LastRun {
 ///
 /// A server that wrongly reports a missing key would otherwise cause a second run.
 async fn read_or_create(store: &Store, key: &Key, node: &str) -> Result<Option<Object>> {
-    let never = LastRun { format: FORMAT, node: node.to_owned(), duration_ms: NEVER_SUCCEEDED_MS, ended: 0 };
+    let never = LastRun {
+        format: FORMAT,
+        node: node.to_owned(),
+        duration_ms: NEVER_SUCCEEDED_MS,
+        ended: 0,
+        ended_ms: 0,
+    };
     for _ in 0..MAX_READS {
         if let Some(record) = store.get(key).await? {
             return Ok(Some(record));
@@ -175,17 +187,20 @@ mod tests {
 
     #[test]
     fn age_by_hosts_tolerates_a_clock_that_is_behind() {
-        let run = LastRun { format: FORMAT, node: "a".into(), duration_ms: 0, ended: 10_000 };
+        let run = LastRun { format: FORMAT, node: "a".into(), duration_ms: 0, ended: 10_000, ended_ms: 250 };
         let age = |now| run.age_by_hosts(UNIX_EPOCH + Duration::from_secs(now), Duration::from_secs(3_600));
-        assert_eq!(age(10_005), Some(Duration::from_secs(5)));
+        assert_eq!(age(10_005), Some(Duration::from_millis(4_750)));
         assert_eq!(age(9_000), Some(Duration::ZERO));
         assert_eq!(age(1_000), None);
     }
 
     #[test]
     fn last_run_format_matches_the_sample() {
-        let run = LastRun { format: FORMAT, node: "a".into(), duration_ms: 5, ended: 7 };
-        let sample = r#"{"format":1,"node":"a","duration_ms":5,"ended":7}"#;
+        let run = LastRun { format: FORMAT, node: "a".into(), duration_ms: 5, ended: 7, ended_ms: 9 };
+        let sample = r#"{"format":2,"node":"a","duration_ms":5,"ended":7,"ended_ms":9}"#;
         assert_eq!(serde_json::to_string(&run).unwrap(), sample);
+        let old: LastRun =
+            serde_json::from_str(r#"{"format":1,"node":"a","duration_ms":5,"ended":7}"#).unwrap();
+        assert_eq!((old.ended, old.ended_ms), (7, 0));
     }
 }

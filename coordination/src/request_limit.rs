@@ -1,11 +1,15 @@
 //! Limits the requests of a holder, so that they do not delay its renewals on a busy store.
 //!
-//! The limit follows the response time, like the window of TCP Vegas. Reads and writes each have
-//! their own, because a store that reads fast can write slowly.
+//! The limit follows the response time, like the window of TCP Vegas. The reads and the writes of
+//! each store have their own, because a store that reads fast can write slowly.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
-use leasehold_core::{Clock, Result};
+use leasehold_core::{Clock, Result, StorageAdapter, Store};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -31,12 +35,15 @@ pub(crate) enum Access {
 /// Clones share it.
 #[derive(Clone)]
 pub(crate) struct RequestLimit {
-    windows: Arc<[Mutex<Window>; 2]>,
-    /// The time of a response above which the store always counts as congested.
+    min: usize,
+    stores: Arc<Mutex<Vec<StoreWindows>>>,
+    /// The time of a response above which the store counts as congested, unless none is faster.
     slow: Duration,
     /// The monotonic time since which the caller waits, if that is before its request.
     pub(crate) waits_since: Option<Duration>,
 }
+
+type StoreWindows = (Weak<dyn StorageAdapter>, [Arc<Mutex<Window>>; 2]);
 
 /// The time since which a request waits, and a number. The oldest request is sent first.
 type Ticket = (Duration, u64);
@@ -51,6 +58,8 @@ struct Window {
     last_ticket: u64,
     /// The average time of a response while few requests are in flight.
     usual: Option<Duration>,
+    /// The shortest time of a successful request since the window was last idle.
+    fastest: Option<Duration>,
     /// The most requests in flight since `period_start`.
     peak: usize,
     period_start: Duration,
@@ -58,13 +67,8 @@ struct Window {
 
 impl RequestLimit {
     pub(crate) fn new(min: usize) -> Self {
-        let window = || Window { min: min.max(1), size: min.max(1).saturating_mul(2), ..Window::default() };
-        Self {
-            windows: Arc::new([window().into(), window().into()]),
-            slow: Duration::ZERO,
-            waits_since: None,
-        }
-        .for_ttl(Ttl::default())
+        Self { min: min.max(1), stores: Arc::default(), slow: Duration::ZERO, waits_since: None }
+            .for_ttl(Ttl::default())
     }
 
     /// Returns the same limit for a holder with this time to live.
@@ -74,10 +78,10 @@ impl RequestLimit {
     }
 
     /// Waits until a request may be sent. The caller must be polled until it drops the permit.
-    pub(crate) async fn acquire<'a>(&'a self, access: Access, clock: &'a dyn Clock) -> Permit<'a> {
-        let window = &self.windows[access as usize];
+    pub(crate) async fn acquire<'a>(&self, access: Access, store: &'a Store) -> Permit<'a> {
+        let (window, clock) = (self.window(access, store), &*store.environment().clock);
         let (ticket, granted) = window.lock().enter(clock.monotonic(), self.waits_since);
-        let permit = Permit { window, ticket, clock, slow: self.slow };
+        let permit = Permit { window: window.clone(), ticket, clock, slow: self.slow };
         let Some(mut granted) = granted else { return permit };
         while within(clock, MAX_CALL_TIME, &mut granted).await.is_none() {
             // A request that has outlived its timeout is in a runtime that no longer runs.
@@ -86,6 +90,17 @@ impl RequestLimit {
             window.admit(now);
         }
         permit
+    }
+
+    fn window(&self, access: Access, store: &Store) -> Arc<Mutex<Window>> {
+        let (adapter, mut stores) = (Arc::downgrade(store.base_and_prefix().0), self.stores.lock());
+        let index = stores.iter().position(|(known, _)| known.ptr_eq(&adapter)).unwrap_or_else(|| {
+            let new = |()| Window { min: self.min, size: self.min.saturating_mul(2), ..Window::default() };
+            stores.retain(|(known, _)| known.strong_count() > 0);
+            stores.push((adapter, [(); 2].map(new).map(|window| Arc::new(window.into()))));
+            stores.len() - 1
+        });
+        stores[index].1[access as usize].clone()
     }
 }
 
@@ -96,6 +111,7 @@ impl Window {
         if elapsed >= PERIOD {
             let used = if elapsed < 2 * PERIOD { self.peak } else { self.in_flight.len() };
             self.size = self.size.min(used.max(self.min).saturating_mul(2));
+            self.fastest.take_if(|_| self.in_flight.is_empty());
             (self.peak, self.period_start) = (self.in_flight.len(), now);
         }
         self.last_ticket += 1;
@@ -126,7 +142,7 @@ impl Window {
 
 /// The place of one request in a [`RequestLimit`].
 pub(crate) struct Permit<'a> {
-    window: &'a Mutex<Window>,
+    window: Arc<Mutex<Window>>,
     ticket: Ticket,
     clock: &'a dyn Clock,
     slow: Duration,
@@ -142,8 +158,11 @@ impl Permit<'_> {
         if in_flight <= window.min.saturating_mul(2) {
             window.usual = Some((usual * 15 + time.min(self.slow)) / 16);
         }
+        if result.is_ok() {
+            window.fastest = Some(window.fastest.map_or(time, |fastest| fastest.min(time)));
+        }
         // A short queue keeps the store busy. A longer one only delays handovers.
-        if time > self.slow.min(usual + self.slow / 8) {
+        if time > self.slow.min(usual + self.slow / 8).max(window.fastest.unwrap_or_default() * 3 / 2) {
             window.size = (window.size - 1).max(window.min);
         } else if !window.waiting.is_empty() && !result.as_ref().is_err_and(may_recover) {
             // So the limit doubles in each round trip, or grows fourfold without any queue.

@@ -41,8 +41,13 @@ impl Task {
         }
     }
 
+    /// Lets the caller poll the work also in its own runtime, which can be blocked or stopping.
+    pub(crate) fn helped(self) -> Self {
+        Self { runtime: None, ..self }
+    }
+
     /// Waits for a reply of the task.
-    pub(crate) async fn wait_for<T>(self, mut reply: oneshot::Receiver<Result<T>>) -> Result<T> {
+    pub(crate) async fn wait_for<T>(self, mut reply: &mut oneshot::Receiver<Result<T>>) -> Result<T> {
         // Another runtime can be idle or gone.
         let needs_help = self.runtime.is_none() || self.runtime != current_runtime();
         let reply = tokio::select! {
@@ -69,7 +74,7 @@ pub(crate) async fn detached<T: Send + 'static>(mut work: BoxFuture<'static, Res
     if let Some(result) = (&mut work).now_or_never() {
         return result;
     }
-    let (mut reply, result) = oneshot::channel();
+    let (mut reply, mut result) = oneshot::channel();
     let task = Task::new(Box::pin(async move {
         tokio::select! {
             biased;
@@ -78,7 +83,7 @@ pub(crate) async fn detached<T: Send + 'static>(mut work: BoxFuture<'static, Res
         }
     }));
     task.start();
-    task.wait_for(result).await
+    task.helped().wait_for(&mut result).await
 }
 
 /// Runs `task` in the caller's runtime. Drops it if the caller has none.

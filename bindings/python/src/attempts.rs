@@ -31,6 +31,7 @@ type Reply = oneshot::Sender<Option<Bytes>>;
 
 /// The argument of the Python function.
 #[derive(IntoPyObject)]
+#[expect(clippy::large_enum_variant, reason = "Python receives it at once")]
 pub enum Argument {
     Value(Option<Vec<u8>>),
     Transaction(Transaction),

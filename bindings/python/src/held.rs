@@ -20,7 +20,7 @@ use crate::{
 
 /// A guard of the library. Dropping it starts the release.
 pub enum Guard {
-    Lock { lock: Lock, _session: Arc<Locks> },
+    Lock { lock: Box<Lock>, _session: Arc<Locks> },
     Leadership(Box<Leadership>),
 }
 

@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 use futures_util::TryStreamExt;
 use leasehold::{
     Result, Version,
-    coordination::{Locks, FencedStore, Node, Ttl},
+    coordination::{FencedStore, Locks, Node, Ttl},
 };
 use pyo3::prelude::*;
 
@@ -96,12 +96,13 @@ impl Store {
     /// Requests a lock, or a permit of a semaphore. The result is `None` after the timeout.
     fn lock(
         &self,
-        (table, name): (Option<String>, String),
+        name: (Option<String>, String),
         shared: bool,
         permits: Option<i64>,
         ttl: &Bound<'_, PyAny>,
         timeout: &Bound<'_, PyAny>,
     ) -> PyResult<Call> {
+        let (table, name) = name;
         let (process, ttl, wait) = (self.0.process, parse_ttl(ttl)?, wait(timeout)?);
         let permits = permits.map(u32::try_from).transpose();
         let permits = permits.map_err(|_| InvalidInput::new_err("a semaphore has 1 to 1000 permits"))?;
@@ -115,7 +116,10 @@ impl Store {
                     None if shared => locks.shared(name),
                     None => locks.exclusive(name),
                 };
-                Ok(request.wait(wait).await?.map(|lock| Guard::Lock { lock, _session: session }))
+                Ok(request
+                    .wait(wait)
+                    .await?
+                    .map(|lock| Guard::Lock { lock: Box::new(lock), _session: session }))
             };
             let Some(guard) = within(wait, connection, attempt).await? else { return Ok(None) };
             Held::new(process, connection.clone(), guard).await.map(Some)
@@ -123,14 +127,20 @@ impl Store {
     }
 
     /// Returns the node and the token of each holder of a lock, except those that seem to be dead.
-    fn holders(&self, (table, name): (Option<String>, String), is_election: bool) -> PyResult<Call> {
+    fn holders(&self, name: (Option<String>, String), is_election: bool) -> PyResult<Call> {
+        let (table, name) = name;
         self.call(|connection| async move {
             if is_election {
                 let view = connection.elections().await?.observe_alive(name).await?;
                 return Ok(Vec::from_iter(view.map(|view| (view.node.name().to_owned(), view.term.get()))));
             }
             let (locks, mut holders) = (connection.locks(Ttl::default()).await?, Vec::new());
-            for holder in in_table(&locks, table.as_deref()).observe(name).await?.into_iter().flat_map(|view| view.holders) {
+            for holder in in_table(&locks, table.as_deref())
+                .observe(name)
+                .await?
+                .into_iter()
+                .flat_map(|view| view.holders)
+            {
                 if locks.session(&holder).await?.is_some_and(|session| !session.seems_expired()) {
                     holders.extend(holder.token.map(|token| (holder.node, token.get())));
                 }

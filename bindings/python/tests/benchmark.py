@@ -1,4 +1,4 @@
-"""Compares the time to acquire and release a free lock. `scripts/test-python --benchmark` runs it."""
+"""Compares a free lock and large gets with their peers. `scripts/test-python --benchmark` runs it."""
 
 import asyncio
 import os
@@ -7,6 +7,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
+from pathlib import Path
 from typing import Any
 
 import boto3
@@ -28,6 +29,8 @@ def main() -> None:
         file_lock = filelock.FileLock(f"{folder}/lock")
         compare("directory", f"fs:{folder}/a", "filelock", lambda: file_lock)
         compare("directory, durable=false", f"fs:{folder}/b?durable=false", "filelock", lambda: file_lock)
+        for mebibytes in 1, 8, 64:
+            compare_get(Path(folder), os.urandom(mebibytes << 20))
     with serve_s3() as (_, endpoint):
         client = boto3.client("s3", endpoint_url=endpoint)
         compare("bucket", f"s3://bucket?endpoint={endpoint}", "boto3", lambda: lock_by_hand(client))
@@ -63,6 +66,17 @@ def compare(title: str, url: str, other: str, other_lock: NewLock) -> None:
                 times[form][clock] / times[base][clock] for times in rounds[1:]
             )
             print(f"  {form}: {median:.2f} of the {clock} of {base} (quartiles {low:.2f}, {high:.2f})")
+
+
+def compare_get(folder: Path, value: bytes) -> None:
+    store = pyleasehold.open(f"fs:{folder}/values", create=True)
+    store.put("value", value)
+    (folder / "file").write_bytes(value)
+    ratio = statistics.median(
+        measure(lambda: store.get("value"))["CPU time"] / measure((folder / "file").read_bytes)["CPU time"]
+        for _ in range(ROUNDS)
+    )
+    print(f"a get of {len(value) >> 20} MiB: {ratio:.2f} of the CPU time of reading a file")
 
 
 def repeat(lock: NewLock) -> None:

@@ -284,7 +284,7 @@ fn locks_in_a_table_are_listed_broken_and_cleaned() {
     let store = TestStore::new();
     let (name, other) = (["--table", "orders", "4711"], ["--table", "orders", "4711/items"]);
     let holders = [name, other].map(|name| holder(&store, &[&["lock"], &name[..]].concat()));
-    attempt(&store, &[&["lock"], &name[..]].concat()).expect_error(1, "is held by");
+    attempt(&store, &[&["lock"], &name[..]].concat()).expect_error(75, "is held by");
     attempt(&store, &["lock", "4711"]).expect(0);
     attempt(&store, &["semaphore", "--permits", "2", "--table", "orders", "4712"]).expect(0);
     attempt(&store, &["lock", "--once-per", "1d", "--table", "orders", "a"]).expect(2);

@@ -1,6 +1,6 @@
 //! Applies the changes that wait for one record with one put, and retries them after a conflict.
 
-use std::{future::poll_fn, sync::Arc, task::Poll, time::Duration};
+use std::{future::poll_fn, pin::pin, sync::Arc, task::Poll, time::Duration};
 
 use futures_util::FutureExt;
 use leasehold_core::{Backoff, Error, Result, Routine};
@@ -8,12 +8,15 @@ use parking_lot::Mutex;
 use tokio::{sync::oneshot, task::yield_now};
 
 use super::untyped::{AnyState, UntypedRecord};
-use crate::task::Task;
+use crate::{call::within, task::Task};
 
 /// The number of puts in a row after which other processes get their turn.
 ///
 /// They need a read before their put, so they would never win against a busy process.
 const MAX_STREAK: u32 = 16;
+
+/// The time after which a caller that waits checks the deadlines, and polls the shared work itself.
+const PATIENCE: Duration = Duration::from_millis(200);
 
 /// Returns the new state, or `None` to keep it. It receives `None` if there is no record.
 pub(super) type Decide<'a> = Box<dyn FnMut(Option<&AnyState>) -> Result<Option<AnyState>> + Send + 'a>;
@@ -23,7 +26,7 @@ pub(super) type Decide<'a> = Box<dyn FnMut(Option<&AnyState>) -> Result<Option<A
 pub(crate) struct ChangeOptions {
     /// Whether the cached state is probably outdated, so that a read costs less than a conflict.
     pub(crate) reads_first: bool,
-    /// The monotonic time after which a conflict is not retried.
+    /// The monotonic time after which it is neither sent nor retried.
     pub(crate) deadline: Option<Duration>,
 }
 
@@ -45,14 +48,38 @@ impl<'a> Call<'a> {
         (Self { decide, options, routine, conflicts: 0, is_current: false, writes: Ok(false), reply }, result)
     }
 
+    fn is_over(&self, now: Duration) -> bool {
+        self.conflicts >= Backoff::default().max_attempts || self.options.deadline.is_some_and(|it| now >= it)
+    }
+
     fn end(self, result: Result<()>) {
         drop(self.reply.send(result.and(self.writes.map(drop))));
     }
 }
 
-/// The calls that wait for the next round, and the task that serves them.
 #[derive(Default)]
-pub(super) struct Queue(Mutex<(Vec<Call<'static>>, Option<Task>)>);
+pub(super) struct Queue {
+    /// The calls that wait for the next round, and the task that serves them.
+    calls: Mutex<(Vec<Call<'static>>, Option<Task>)>,
+    streak: Mutex<Streak>,
+}
+
+/// The last puts, which have followed each other too closely for another process.
+#[derive(Clone, Copy, Default)]
+struct Streak {
+    puts: u32,
+    fastest: Duration,
+    /// The monotonic time at which a pause of two round trips has followed them.
+    end: Duration,
+}
+
+impl Streak {
+    fn add(&mut self, start: Duration, now: Duration) {
+        let time = now.saturating_sub(start);
+        let (puts, fastest) = if start < self.end { (self.puts, self.fastest.min(time)) } else { (0, time) };
+        *self = Self { puts: puts.saturating_add(1), fastest, end: now + 2 * fastest };
+    }
+}
 
 impl UntypedRecord {
     /// Performs one change in the caller's task.
@@ -71,41 +98,58 @@ impl UntypedRecord {
         decide: Decide<'static>,
         options: ChangeOptions,
     ) -> Result<()> {
-        let (call, result) = Call::new(decide, options);
-        let (task, is_new) = {
-            let (calls, task) = &mut *self.queue.0.lock();
+        let (call, mut result) = Call::new(decide, options);
+        let (mut task, is_new) = {
+            let (calls, task) = &mut *self.queue.calls.lock();
             calls.push(call);
             let is_new = task.is_none();
             (task.get_or_insert_with(|| Task::new(self.clone().serve().boxed())).clone(), is_new)
         };
         if is_new {
             task.start_here();
+            if self.cache.receiver_count() == 0 {
+                return task.helped().wait_for(&mut result).await;
+            }
         }
-        task.wait_for(result).await
+        let clock = &*self.store.environment().clock;
+        loop {
+            if let Some(result) = within(clock, PATIENCE, pin!(task.clone().wait_for(&mut result))).await {
+                return result;
+            }
+            let is_over = |call: &mut Call<'_>| call.is_over(clock.monotonic());
+            let over = Vec::from_iter(self.queue.calls.lock().0.extract_if(.., is_over));
+            over.into_iter().for_each(|call| call.end(Err(self.contended())));
+            task = task.helped();
+        }
+    }
+
+    fn contended(&self) -> Error {
+        let message = "other writers kept changing the record; nothing was written, try again later";
+        self.with_context(Error::conflict(message))
     }
 
     /// Serves the queue until it is empty.
     async fn serve(self: Arc<Self>) {
-        let (mut calls, mut streak, clock) = (Vec::new(), 0, &self.store.environment().clock);
-        // While requests wait for this record, the one that has just been woken can join.
-        let mut lets_callers_arrive = self.cache.receiver_count() > 0;
+        let (mut calls, clock) = (Vec::new(), &self.store.environment().clock);
+        let mut has_several_callers = self.cache.receiver_count() > 0;
         loop {
-            if std::mem::replace(&mut lets_callers_arrive, true) {
-                yield_now().await;
-            }
-            let (may_use_cache, start) = (calls.is_empty(), clock.monotonic());
-            calls.append(&mut self.queue.0.lock().0);
-            let has_put = self.round(&mut calls, Some(&self.queue), may_use_cache).await;
-            {
-                // Without a runtime, no caller polls this task after the last reply.
-                let (waiting, task) = &mut *self.queue.0.lock();
-                if calls.is_empty() && waiting.is_empty() {
-                    return *task = None;
+            if std::mem::replace(&mut has_several_callers, true) && calls.is_empty() {
+                let Streak { puts, end, .. } = *self.queue.streak.lock();
+                match end.checked_sub(clock.monotonic()).filter(|_| puts >= MAX_STREAK) {
+                    Some(pause) => clock.sleep(pause).await,
+                    // The caller that has just been woken can join.
+                    None => yield_now().await,
                 }
             }
-            streak = if has_put { streak + 1 } else { 0 };
-            if streak > 0 && streak % MAX_STREAK == 0 {
-                clock.sleep(2 * clock.monotonic().saturating_sub(start)).await;
+            let (may_use_cache, start) = (calls.is_empty(), clock.monotonic());
+            calls.append(&mut self.queue.calls.lock().0);
+            if self.round(&mut calls, Some(&self.queue), may_use_cache).await {
+                self.queue.streak.lock().add(start, clock.monotonic());
+            }
+            // Without a runtime, no caller polls this task after the last reply.
+            let (waiting, task) = &mut *self.queue.calls.lock();
+            if calls.is_empty() && waiting.is_empty() {
+                return *task = None;
             }
         }
     }
@@ -127,7 +171,7 @@ impl UntypedRecord {
                 }
             },
         };
-        calls.extend(queue.into_iter().flat_map(|queue| std::mem::take(&mut queue.0.lock().0)));
+        calls.extend(queue.into_iter().flat_map(|queue| std::mem::take(&mut queue.calls.lock().0)));
         // This follows the read. So the change of a cancelled call never follows its withdrawal.
         calls.retain(|call| !call.reply.is_closed());
         let mut new = None;
@@ -159,13 +203,7 @@ impl UntypedRecord {
         let (backoff, environment) = (Backoff::default(), self.store.environment());
         calls.iter_mut().for_each(|call| call.conflicts += u32::from(call.is_current));
         let now = environment.clock.monotonic();
-        let is_over = |call: &mut Call<'_>| {
-            call.conflicts >= backoff.max_attempts || call.options.deadline.is_some_and(|it| now >= it)
-        };
-        for call in calls.extract_if(.., is_over) {
-            let message = "other processes kept changing the record; nothing was written, try again later";
-            call.end(Err(self.with_context(Error::conflict(message))));
-        }
+        calls.extract_if(.., |call| call.is_over(now)).for_each(|call| call.end(Err(self.contended())));
         if let Some(conflicts @ 2..) = calls.iter().map(|call| call.conflicts).max() {
             backoff.wait(conflicts - 1, environment).await;
         }

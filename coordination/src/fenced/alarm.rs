@@ -1,7 +1,7 @@
 //! Alarms: the due times of the cells of one namespace, and the hints by which an owner finds them.
 //!
-//! `hint` has the stored format, `schedule` the hints in memory, and `sweep` finds the cells without
-//! a hint. Decision 41 in `docs/internals/decisions` explains why no due cell is missed.
+//! `hint` has the stored format, `schedule` the hints in memory, and `sweep` finds the cells
+//! without a hint. Decision 41 in `docs/internals/decisions` explains why no due cell is missed.
 
 mod hint;
 mod schedule;
@@ -171,7 +171,7 @@ impl Alarm {
     ) -> Result<T> {
         let environment = self.cells.environment();
         let attempt = || async {
-            let permit = limit.acquire(access, &*environment.clock).await;
+            let permit = limit.acquire(access, &self.cells).await;
             permit.send(read_with_timeout(&*environment.clock, CALL_WITHIN, request())).await
         };
         retry_transient(environment, attempt).await.map_err(|error| match error.is_indeterminate() {

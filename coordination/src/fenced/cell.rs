@@ -302,7 +302,8 @@ impl<T: Serialize + DeserializeOwned + Default + Send + Sync + 'static> Cell<T> 
     /// As for [`update`](Self::update).
     ///
     /// # Cost
-    /// One delete, after a read if the value is not in memory.
+    /// One delete, after a read if the value is not in memory. A store without conditional deletes
+    /// first gets a tombstone.
     pub async fn erase(&self) -> Result<()> {
         self.remove(true).await
     }

@@ -356,7 +356,7 @@ impl FencedStore {
 
     /// Waits until the limit allows a request. The caller must be a task, or [`detached`].
     pub(super) async fn permit(&self, access: Access) -> Permit<'_> {
-        self.cells.limit.acquire(access, self.clock()).await
+        self.cells.limit.acquire(access, &self.store).await
     }
 
     /// Runs `work` on copies of this store and of `key`; see [`detached`].

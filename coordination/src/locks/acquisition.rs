@@ -1,10 +1,10 @@
 //! Waits for one lock: enters the lock or its queue, removes crashed holders, and detects
 //! deadlocks.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{ops::ControlFlow, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::{BoxFuture, Either, select};
-use leasehold_core::{Capability, Error, Result, Routine};
+use leasehold_core::{Capability, Error, ErrorKind, Result, Routine};
 
 use super::{
     deadlock::Deadlock,
@@ -169,22 +169,11 @@ impl LockAcquisition {
             let routine = (is_idle && !self.waiter.is_over()).then_some(Routine::Poll);
             self.replace_ended_session().await?;
             let (status, state) = match Routine::mark(routine, self.claim()).await {
-                // Too many processes write the record. If the outcome of the write is unknown, the
-                // next attempt resolves it.
-                Err(error) if error.is_conflict() => match self.wait {
-                    // Other names in the record have caused the conflicts, so this one can be free.
-                    _ if self.waiter.is_over() && matches!(self.record, LockRecord::InTable(..)) => {
-                        return Err(error);
-                    }
-                    Wait::Try if !self.claim_may_exist => return Ok(None),
-                    Wait::Try => return Err(error),
-                    _ if self.waiter.is_over() => return self.withdraw().await,
-                    _ => {
-                        self.waiter.pause(poll).await;
-                        continue;
-                    }
+                Ok(claimed) => claimed,
+                Err(error) => match self.recover(error).await? {
+                    ControlFlow::Break(lock) => return Ok(lock),
+                    ControlFlow::Continue(()) => continue,
                 },
-                result => result?,
             };
             self.waiter.succeeded();
             self.checks.delete_expired();
@@ -235,6 +224,32 @@ impl LockAcquisition {
                 self.next_deadlock_check = self.now() + DEADLOCK_CHECK_INTERVAL;
             }
             self.pause(&state, round_start, expiry).await;
+        }
+    }
+
+    /// Decides whether the request continues after its claim has failed.
+    async fn recover(&mut self, error: Error) -> Result<ControlFlow<Option<Lock>>> {
+        // Dead processes can have filled the record of a table.
+        if error.kind() == ErrorKind::Throttled
+            && self.record.is_in_table()
+            && self.checks.check(self.record.known_sessions(&self.claim)).await?
+        {
+            return Ok(ControlFlow::Continue(()));
+        }
+        if !error.is_conflict() {
+            return Err(error);
+        }
+        // Too many processes write the record. If the outcome of the write is unknown, the next
+        // attempt resolves it.
+        match self.wait {
+            // In a table, other names have caused the conflicts, so this one can be free.
+            Wait::Try if self.claim_may_exist || self.record.is_in_table() => Err(error),
+            Wait::Try => Ok(ControlFlow::Break(None)),
+            _ if self.waiter.is_over() => self.withdraw().await.map(ControlFlow::Break),
+            _ => {
+                self.waiter.pause(self.inner.ttl.poll()).await;
+                Ok(ControlFlow::Continue(()))
+            }
         }
     }
 
@@ -351,7 +366,10 @@ impl LockAcquisition {
 
     /// Withdraws the claim after the time limit. Returns the lock if it was granted meanwhile.
     async fn withdraw(&mut self) -> Result<Option<Lock>> {
-        let (id, claim_may_exist) = (self.claim.id.clone(), self.claim_may_exist);
+        if !self.claim_may_exist {
+            return Ok(None);
+        }
+        let id = self.claim.id.clone();
         let status = self
             .record
             .change(move |state| match state.status(&id) {
@@ -360,7 +378,7 @@ impl LockAcquisition {
                     Ok(Transition::Write(ClaimStatus::Out))
                 }
                 // A new version of the record makes a delayed write of the claim fail.
-                ClaimStatus::Out if claim_may_exist => Ok(Transition::Write(ClaimStatus::Out)),
+                ClaimStatus::Out => Ok(Transition::Write(ClaimStatus::Out)),
                 status => Ok(Transition::Keep(status)),
             })
             .await?;
@@ -388,7 +406,8 @@ impl LockAcquisition {
             return Ok(());
         }
         self.wait_stored = true;
-        if !std::mem::replace(&mut self.wait_stored_completely, true) {
+        // Release 0.2.0 drops a wait for a table when it writes a record.
+        if !std::mem::replace(&mut self.wait_stored_completely, !self.record.is_in_table()) {
             store_wait(&self.inner, &self.owner, WaitUpdate::Started(&self.name)).await?;
         } else if !self.owner.inherited.is_empty() {
             // Another child process of the same owner may have removed the entry, if it waited for

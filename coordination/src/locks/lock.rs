@@ -140,7 +140,8 @@ impl Lock {
     ///
     /// Returns `None` if it is not due. It uses the record of `leasehold lock --once-per`, so a
     /// program and a cron line can share a job. A run that fails does not count. A run can start up
-    /// to 10 % early, and the clocks of the store and of the machines must both show that it is due.
+    /// to 10 % early, and the clocks of the store and of the machines must both show that it is
+    /// due.
     ///
     /// # Errors
     /// - The error of `job`.
@@ -158,7 +159,7 @@ impl Lock {
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> leasehold_core::Result<()> {
     /// # let store = leasehold_core::Store::new(leasehold_memory::Memory::new());
     /// # let locks = Locks::connect(store.clone(), Node::new("node-1")?).await?;
-    /// let (lock, day) = (locks.exclusive("report").await?, Duration::from_secs(24 * 3600));
+    /// let (mut lock, day) = (locks.exclusive("report").await?, Duration::from_secs(24 * 3600));
     /// let report = async || store.put("report", "42 rows").await;
     /// assert!(lock.once_per(day, report()).await?.is_some());
     /// assert!(lock.once_per(day, report()).await?.is_none());
@@ -166,7 +167,7 @@ impl Lock {
     /// # }
     /// ```
     pub async fn once_per<T, E: From<Error>>(
-        &self,
+        &mut self,
         period: Duration,
         job: impl Future<Output = Result<T, E>>,
     ) -> Result<Option<T>, E> {
@@ -201,7 +202,7 @@ impl Lock {
     ///
     /// # Errors
     /// - [`Fenced`](ErrorKind::Fenced) if another process has taken the lock away.
-    ///   If the lock has only expired, and has had no other holder, the release succeeds.
+    ///   If a plain lock has only expired, and has had no other holder, the release succeeds.
     /// - Any error of the store. The lock is then free after the session's time to live.
     ///
     /// # Cancel safety

@@ -2,12 +2,13 @@
 //!
 //! The *id* of a plain lock is its name. That of a lock in a table is `.tables/TABLE/NAME`.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use leasehold_core::{Error, Key, Result};
 
 use super::{
-    state::{LockState, TABLES},
+    session_checks::sessions,
+    state::{Claim, LockState, TABLES},
     table::{TableState, record_of},
 };
 use crate::{
@@ -70,7 +71,19 @@ impl LockRecord {
         }
     }
 
-    /// Reads the state. It is the default if a plain lock was never used, or a table lacks the name.
+    pub(super) fn is_in_table(&self) -> bool {
+        matches!(self, Self::InTable(..))
+    }
+
+    /// Returns the other sessions that this process has last seen in the record of a table.
+    pub(super) fn known_sessions(&self, own: &Claim) -> BTreeSet<String> {
+        let Self::InTable(record, _) = self else { return BTreeSet::new() };
+        let known = record.known();
+        sessions(known.iter().flat_map(|it| it.locks.values()).flat_map(LockState::claims), Some(own))
+    }
+
+    /// Reads the state. It is the default if a plain lock was never used, or a table lacks the
+    /// name.
     pub(super) async fn read(&self) -> Result<LockState> {
         match self {
             Self::Plain(record) => record.read().await,
@@ -95,7 +108,7 @@ impl LockRecord {
     }
 
     /// Works like [`change`](Self::change) for a request, which knows that these sessions have
-    /// `ended`. After `deadline`, it stops competing for a plain lock.
+    /// `ended`. After `deadline`, it stops competing with other writers.
     pub(super) async fn claim<R: Send + 'static>(
         &self,
         ended: Vec<String>,
@@ -103,11 +116,7 @@ impl LockRecord {
         is_read: bool,
         transition: impl FnMut(&mut LockState) -> Result<Transition<R>> + Send + 'static,
     ) -> Result<R> {
-        // In a table, the conflicts are with other names, and must not make this one look held.
-        let options = match self {
-            Self::Plain(_) => ChangeOptions { reads_first: false, deadline },
-            Self::InTable(..) => ChangeOptions { reads_first: !is_read, deadline: None },
-        };
+        let options = ChangeOptions { reads_first: self.is_in_table() && !is_read, deadline };
         self.change_with(ended, options, transition).await
     }
 

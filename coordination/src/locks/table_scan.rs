@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use futures_util::{StreamExt, TryStreamExt};
-use leasehold_core::{BoxStream, Key, Result};
+use leasehold_core::{BoxStream, ErrorKind, Key, Result};
 
 use super::{
     inner::LocksInner,
@@ -39,7 +39,13 @@ impl LocksInner {
     /// Removes the claims of ended sessions from all tables. Returns the number of changed records.
     pub(super) async fn clean_tables(self: &Arc<Self>) -> Result<u64> {
         let read = async |name: String| {
-            let state = self.table_record(&name)?.read().await?;
+            let state = match self.table_record(&name)?.read().await {
+                // A damaged record fails the requests for its own names.
+                Err(error) if matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::InvalidInput) => {
+                    TableState::default()
+                }
+                state => state?,
+            };
             Ok((name, sessions(state.locks.values().flat_map(LockState::claims), None)))
         };
         let records = self.table_records(TABLES).map_ok(read).try_buffered(MAX_CONCURRENT_RECORDS);

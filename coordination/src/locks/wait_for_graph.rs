@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{
     deadlock::{Deadlock, WaitEdge},
-    state::{Holder, LockState},
+    state::{Holder, LockState, TABLES},
 };
 
 /// The maximum number of locks in one search. A search that would need more finds no cycle.
@@ -30,12 +30,16 @@ pub(super) struct Cycle {
 /// The remaining owners are in a deadlock or wait behind one.
 ///
 /// All owners in the deadlock determine the same victim: the one with the greatest ID. IDs are
-/// random, so no owner is preferred.
+/// random, so no owner is preferred. Those that wait for a table come first, because release 0.2.0
+/// cannot see their waits.
 pub(super) fn find_cycle(owner: &str, lock: &str, locks: &LockStates) -> Option<Cycle> {
     let graph = WaitForGraph::new(owner, lock, locks);
     let steps = graph.blocked_from(owner);
     steps.contains_key(owner).then_some(())?;
-    let victim = steps.keys().filter(|other| graph.blocked_from(other).contains_key(owner)).max()?;
+    let waits_for_table =
+        |owner| graph.waits.get(owner).copied().flatten().is_some_and(|id| id.starts_with(TABLES));
+    let in_cycle = steps.keys().filter(|other| graph.blocked_from(other).contains_key(owner));
+    let victim = in_cycle.max_by_key(|other| (waits_for_table(**other), **other))?;
     // Follow the shortest cycle backwards from `owner` to itself.
     let (mut cycle, mut claims) = (Vec::new(), Vec::new());
     let mut current = owner;

@@ -16,7 +16,7 @@ use leasehold_core::{
     Body, Capability, Change, Error, ErrorKind, Key, Middleware, PutOptions, Result, StorageAdapter, Store,
     Version, async_trait,
 };
-use leasehold_layers::FaultInjection;
+use leasehold_layers::{FaultInjection, OperationKind};
 use leasehold_memory::Memory;
 use leasehold_testkit::callers::{across_runtimes, outside_tokio};
 use parking_lot::Mutex;
@@ -404,6 +404,16 @@ impl Middleware for OneWriteASecond {
 }
 
 #[tokio::test(start_paused = true)]
+async fn slow_store_gets_many_requests_and_delays_no_other() {
+    let (world, latency, start) = (World::new().await, Duration::from_secs(2), Instant::now());
+    let network = FaultInjection::new().latency(latency).with_environment(world.data.environment().clone());
+    let slow = world.lease.fenced(world.probe.store().with_clock(TokioClock::new()).layer(network));
+    let puts = join_all((0..2_000).map(async |number| slow.put(format!("{number}"), "").await.unwrap()));
+    let beside = async { (world.fenced().put("k", "").await.unwrap(), start.elapsed()).1 };
+    assert!(tokio::join!(biased; puts, beside).1 < latency && start.elapsed() < 10 * latency);
+}
+
+#[tokio::test(start_paused = true)]
 async fn groups_grow_on_a_store_with_one_write_a_second() {
     let world = World::new().await;
     let store = world.data.clone().layer(OneWriteASecond(Instant::now().into()).into_layer());
@@ -477,6 +487,29 @@ async fn missing_cell_stays_missing_unless_an_update_changes_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn generated_default_is_stored_before_an_update_returns_it() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(default)]
+    struct Session {
+        id: usize,
+    }
+    impl Default for Session {
+        fn default() -> Self {
+            static NEXT: AtomicUsize = AtomicUsize::new(0);
+            Self { id: NEXT.fetch_add(1, Ordering::Relaxed) }
+        }
+    }
+    for stored in [None, Some(r#"{"unknown":1}"#)] {
+        let world = World::new().await;
+        if let Some(json) = stored {
+            world.fenced().put("k", json).await.unwrap();
+        }
+        let id = world.cell().update(|it: &mut Session| it.id).await.unwrap();
+        assert!(world.stored().await.unwrap().starts_with(&format!(r#"{{"id":{id}"#)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn cell_in_use_is_compared_with_the_store_once_in_a_ttl() {
     let world = World::new().await;
     let cell = world.cell::<u64>();
@@ -504,6 +537,21 @@ async fn erase_removes_the_key_on_each_store() {
         cell.delete().await.unwrap();
         cell.erase().await.unwrap();
         assert!(store.list("").await.unwrap().is_empty() && !cell.erase_if(|_| true).await.unwrap());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_erasure_removes_no_later_update() {
+    for probe in [Probe::new(), Probe::without(Capability::ConditionalDelete)] {
+        let (world, faults) = (World::new().await, FaultInjection::new());
+        let cell = world.lease.fenced(probe.store().layer(faults.clone())).cell::<u64>("k").unwrap();
+        increment(&cell).await.unwrap();
+        faults.next(OperationKind::Delete, leasehold_layers::Fault::ApplyLate);
+        assert!(cell.erase_if(|count| *count == 1).await.unwrap_err().is_indeterminate());
+        let updated = cell.update_existing(|count| *count = 2).await.unwrap();
+        assert_eq!(faults.apply_late_writes().await.len(), 1);
+        let stored = FencedStore::read_unfenced(&probe.store(), "k").await.unwrap();
+        assert_eq!(stored.is_some(), updated.is_some());
     }
 }
 

@@ -70,11 +70,17 @@ async fn deadlock_between_a_table_and_a_plain_lock_is_found() {
             record.contains(r#""waiting_in_table":"t/q""#) && !record.contains(r#""waiting":"#),
             "{record}"
         );
+        // Release 0.2.0 drops the member when it writes the record.
+        service
+            .store()
+            .put(Key::new("_locks/p").unwrap(), record.replace(r#","waiting_in_table":"t/q""#, ""))
+            .await
+            .unwrap();
         b.exclusive("p").await
     };
     let result = tokio::select! {
         result = a.table("t").exclusive("q") => result,
-        result = stored => result,
+        result = stored => panic!("release 0.2.0 can be the one that waits for a plain lock: {result:?}"),
     };
     assert_eq!(Deadlock::of(&result.unwrap_err()).unwrap().cycle.len(), 2);
 }
@@ -90,6 +96,7 @@ async fn dead_holders_are_removed_by_a_neighbour_or_a_cleanup() {
     table.exclusive(&first).await.unwrap().release().await.unwrap();
     let names = async || table.names().try_collect::<BTreeSet<_>>().await.unwrap();
     assert!(names().await.iter().eq(["alive", "far"]));
+    service.store().put("_locks/.tables/damaged/000", "{").await.unwrap();
     assert_eq!(table.clean_tables().await.unwrap(), 1);
     assert!(names().await.iter().eq(["alive"]));
     table.break_lock("alive", Wait::Try).await.unwrap().unwrap();
@@ -119,6 +126,9 @@ async fn full_record_lets_requests_wait_and_holders_release() {
         first.release().await
     };
     tokio::try_join!(table.exclusive(&names[3]).into_future(), release).map(drop).unwrap();
+    let session = lock["holders"][0]["session"].as_str().unwrap();
+    service.store().put(&key, record.to_string().replace(session, "dead")).await.unwrap();
+    assert!(table.exclusive(&names[3]).within(60 * SECOND).await.unwrap().is_some(), "dead claims make room");
 }
 
 #[tokio::test(start_paused = true)]
@@ -126,13 +136,14 @@ async fn job_runs_once_in_its_period_unless_it_fails() {
     const PERIOD: Duration = Duration::from_secs(100);
     let (service, succeed) = (service(), async || Ok::<_, Error>(()));
     let locks = connect(service.store()).await;
-    let lock = locks.exclusive("job").await.unwrap();
+    let mut lock = locks.exclusive("job").await.unwrap();
     lock.once_per(PERIOD, async { Err::<(), _>(Error::conflict("no")) }).await.unwrap_err();
     for (seconds, runs) in [(0, true), (85, false), (10, true), (0, false)] {
         sleep(seconds * SECOND).await;
         assert_eq!(lock.once_per(PERIOD, succeed()).await.unwrap().is_some(), runs);
     }
-    for other in [locks.shared("other").await.unwrap(), locks.table("t").exclusive("job").await.unwrap()] {
+    for mut other in [locks.shared("other").await.unwrap(), locks.table("t").exclusive("job").await.unwrap()]
+    {
         assert_eq!(other.once_per(PERIOD, succeed()).await.unwrap_err().kind(), ErrorKind::InvalidInput);
     }
     sleep(PERIOD).await;

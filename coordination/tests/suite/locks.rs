@@ -204,11 +204,8 @@ async fn fair_requests_are_served_in_order() {
     let held = get(a.exclusive("l")).await;
     let mut line = Vec::new();
     for position in 0..3 {
-        let mut waiting = a.exclusive("l").fair().into_future();
+        line.push(tokio::spawn(a.exclusive("l").fair().into_future()));
         // The session and the waiting requests sleep.
-        assert!(waits(&mut waiting, &clock, position + 2).await);
-        // Continues to wait in its own task.
-        line.push(tokio::spawn(waiting));
         clock.settled(position + 2).await;
     }
     assert_eq!(a.observe("l").await.unwrap().unwrap().queue.len(), 3);

@@ -131,6 +131,27 @@ async fn next_owner_runs_the_alarms_of_a_killed_one() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn late_put_fails_once_its_hint_is_deleted() {
+    let world = World::new();
+    let (killed, network) = world.start("a").await;
+    world.set(&killed, "a", 30 * MINUTE).await;
+    network.next_on("timers/a", OperationKind::Put, Fault::ApplyLate).unwrap();
+    let is_sent = async {
+        while network.late_writes() == 0 {
+            sleep(SECOND / 1000).await;
+        }
+    };
+    tokio::select! {
+        () = world.set(&killed, "a", MINUTE) => panic!("the put is late"),
+        () = is_sent => network.set_disconnected(true),
+    }
+    drop(killed);
+    let _next = world.start("b").await;
+    sleep(2 * MINUTE).await;
+    assert!(network.apply_late_writes().await[0].as_ref().is_err_and(Error::is_conflict));
+}
+
+#[tokio::test(start_paused = true)]
 async fn erased_cell_leaves_no_key_after_an_hour() {
     let world = World::new();
     let (router, _) = world.start("a").await;

@@ -131,3 +131,27 @@ async fn request_keeps_its_time_limit_under_conflicts() {
     let ((is_held, time), patient) = tokio::join!(limited, locks.shared("a").into_future());
     assert!(!is_held && time < SECOND * 3 / 2 && patient.is_ok(), "{time:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn request_keeps_its_time_limit_behind_a_slow_put() {
+    let probe = Probe::new();
+    let locks = connect(distant(&probe)).await;
+    let (_held, start) = (locks.shared("a").await.unwrap(), Instant::now());
+    probe.next_puts([Fault::Hangs]);
+    let limited = async { (locks.shared("a").within(SECOND).await.unwrap().is_some(), start.elapsed()) };
+    let (_slow, (is_held, time)) = tokio::join!(biased; locks.shared("a").into_future(), limited);
+    assert!(!is_held && time < SECOND * 3 / 2, "{time:?}");
+}
+
+#[test]
+fn callers_end_while_their_runtime_runs_no_tasks() {
+    let idle = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    idle.handle().block_on(async {
+        let store = Probe::new().store().layer(FaultInjection::new().latency(LATENCY));
+        let counter = Counter::connect(store.clone(), "c").await.unwrap();
+        assert_eq!(join_all([(); 3].map(|()| counter.add(1))).await.into_iter().flatten().max(), Some(3));
+        let lock = connect(store.clone()).await.exclusive("l").await.unwrap();
+        lock.fenced(store).unwrap().put("k", "").await.unwrap();
+        lock.release().await.unwrap();
+    });
+}

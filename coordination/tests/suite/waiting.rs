@@ -94,26 +94,29 @@ async fn passed_over_request_ignores_changes_and_gets_priority() {
     let connect =
         async |store, node| Locks::connect(store, Node::new(node).unwrap()).ttl(day()).await.unwrap();
     let crowd = connect(store.clone(), "crowd").await;
-    let late = connect(counted.wrap(store, Notifications::Delivered), "late").await;
+    let late = connect(counted.wrap(store.clone(), Notifications::Delivered), "late").await;
     let enqueue = |locks: &Locks| {
         let mut request = locks.exclusive("l").into_future();
         assert!((&mut request).now_or_never().is_none());
         request
     };
     let held = crowd.exclusive("l").await.unwrap();
-    let mut queue: Vec<_> = (0..16).map(|_| enqueue(&crowd)).collect();
+    // The requests of one process would wait for a shared put.
+    let mut others = futures_util::future::join_all((0..18).map(|_| connect(store.clone(), "crowd"))).await;
+    let mut newer = others.split_off(16).into_iter();
+    let mut queue: Vec<_> = others.iter().map(enqueue).collect();
     let mut outside = enqueue(&late);
     assert_eq!(counted.open_subscriptions(), 1);
 
     // A newer request takes the free place first.
     held.release().await.unwrap();
-    queue.push(enqueue(&crowd));
+    queue.push(enqueue(&newer.next().unwrap()));
     assert!((&mut outside).now_or_never().is_none());
     assert_eq!(counted.open_subscriptions(), 0);
 
     counted.reads();
     queue.remove(0).await.unwrap().release().await.unwrap();
-    queue.push(enqueue(&crowd));
+    queue.push(enqueue(&newer.next().unwrap()));
     assert!((&mut outside).now_or_never().is_none());
     assert_eq!(counted.reads(), 0);
 

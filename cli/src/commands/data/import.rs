@@ -185,17 +185,11 @@ impl ImportArgs {
     ) -> leasehold::Result<Transferred> {
         let permit = COPIES.acquire().await.expect("the semaphore is never closed");
         let size = path.metadata().map_or(0, |file| file.len());
-        let is_missing = match listed {
-            // A bucket can limit the size of a conditional put, so the key is read first.
-            Listed::Missing => size <= MAX_UNREAD_BYTES,
-            Listed::Found(value) if has_etag(path, value.clone()).await => return Ok(Transferred::Unchanged),
-            Listed::Read(value)
-                if size == value.len() as u64 && fs::read(path).is_ok_and(|it| it == value) =>
-            {
-                return Ok(Transferred::Unchanged);
-            }
-            Listed::Found(_) | Listed::Read(_) | Listed::Unknown => false,
-        };
+        // A bucket can limit the size of a conditional put, so the key is read first.
+        let is_missing = matches!(listed, Listed::Missing) && size <= MAX_UNREAD_BYTES;
+        if shows_file(listed, path, size).await {
+            return Ok(Transferred::Unchanged);
+        }
         let _memory = self.transfer.memory.reserve(size).await;
         let mut attributes = Attributes::new();
         let compared = async {
@@ -323,4 +317,13 @@ fn check_outside_of_stores(directory: &Path) -> Result<(), CliError> {
         output::print_warning(&format!("the files may differ from the values, because {store:?} {IS_STORE}"));
     }
     Ok(())
+}
+
+/// Returns `true` if `listed` shows that its key has the content of the file.
+async fn shows_file(listed: Listed, path: &Path, size: u64) -> bool {
+    match listed {
+        Listed::Found(value) => has_etag(path, value).await,
+        Listed::Read(value) => size == value.len() as u64 && fs::read(path).is_ok_and(|it| it == value),
+        Listed::Missing | Listed::Unknown => false,
+    }
 }

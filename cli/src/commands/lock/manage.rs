@@ -43,7 +43,10 @@ pub(super) async fn run_locks_command(command: LocksCommand, url: &str) -> Resul
     let LocksCommand::Break(BreakArgs { name, table, now, json }) = command;
     let wait = if now { Wait::Try } else { Wait::Forever };
     let Some(before) = in_table(&locks, table.as_deref()).break_lock(&name, wait).await? else {
-        return Err(CliError::new(EXIT_NEGATIVE, format!("there is no lock {name:?}")));
+        let message = format!("there is no lock {name:?}; for a lock in a table, add --table");
+        let message =
+            if table.is_some() { format!("there is no lock {name:?} in this table") } else { message };
+        return Err(CliError::new(EXIT_NEGATIVE, message));
     };
     let holders = Vec::from_iter(before.holders.iter().map(|holder| holder.node.as_str()));
     let line = match holders[..] {

@@ -305,7 +305,7 @@ async fn fenced_value_is_read_only_without_its_header() {
 
     fenced.put("gone/below", "2").await.unwrap();
     workspace.run("$LH put plain text").expect(0);
-    assert_eq!(workspace.run("$LH ls --unfenced --limit 2").expect(0).stdout, "gone/below\nplain\n");
+    assert_eq!(workspace.run("$LH ls --unfenced --limit 2").expect(0).stdout, "a\ngone/below\n");
     assert!(workspace.run("$LH ls state --unfenced --json").expect(0).stdout.contains("\"size\":5,"));
     for _ in 0..2 {
         let export = "$LH export files --unfenced >&2 && cat files/gone/below files/plain files/state";

@@ -107,19 +107,26 @@ impl Address {
         }
     }
 
-    /// Removes the key. The condition is the version of `record`, if the store supports that.
+    /// Removes the key, unless it has another version than `record`.
     pub(super) async fn erase(&self, record: &Record) -> Result<()> {
         let (store, checked_at) = (&self.store, self.now());
         let Some(version) = record.version() else { return self.check_ownership() };
+        let has_condition = store.store.capabilities().supports(Capability::ConditionalDelete);
+        // Otherwise a late delete would remove the later updates of the value.
+        let needs_tombstone = !has_condition && record.json.is_some();
+        if needs_tombstone {
+            self.put(record, Draft::default()).await?;
+        }
         store.uncache(&self.key);
         self.cache().remove(&self.id);
         self.cache().start_request(&self.id);
-        let delete = match store.store.capabilities().supports(Capability::ConditionalDelete) {
-            true => store.store.delete(&self.key).if_match(version.clone()),
-            false => store.store.delete(&self.key),
+        let delete = async {
+            let delete = store.store.delete(&self.key);
+            let delete = if has_condition { delete.if_match(version.clone()) } else { delete };
+            let permit = store.permit(Access::Write).await;
+            permit.send(write_with_timeout(store.clock(), store.time_left()?, delete.into_future())).await
         };
-        let permit = store.permit(Access::Write).await;
-        permit.send(write_with_timeout(store.clock(), store.time_left()?, delete.into_future())).await?;
+        delete.await.map_err(|error| if needs_tombstone { error.indeterminate() } else { error })?;
         self.check_ownership().map_err(Error::indeterminate)?;
         self.keep(self.missing(checked_at));
         Ok(())

@@ -54,7 +54,8 @@ impl Draft {
             let unknown = stored.zip(before.as_ref()).and_then(|(a, b)| UnknownFields::find::<T>(a, b));
             let wrapped_nulls = count_wrapped_nulls(&value)?;
             // The first update of a value also stores its new defaults and names.
-            if before.as_ref() != Some(&json) || wrapped_nulls > 0 || !is_known && unknown.is_none() {
+            let is_generated = || self.json.is_none() && Json(T::default()).to_bytes().ok() != before;
+            if before.as_ref() != Some(&json) || wrapped_nulls > 0 || !is_known || is_generated() {
                 self.set::<T>(json, unknown.as_ref(), wrapped_nulls)?;
             }
         }

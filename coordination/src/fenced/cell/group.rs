@@ -74,7 +74,7 @@ impl Address {
         let (reply, output) = oneshot::channel();
         let call = Call { address: self.clone(), work, reply };
         let output = match self.cache().push(&self.id, call, || Task::new(self.clone().run().boxed())) {
-            Some(task) => task.wait_for(output).await,
+            Some(task) => task.wait_for(&mut { output }).await,
             None => Err(Error::new(
                 ErrorKind::Throttled,
                 format!("{MAX_WAITING_CALLS} calls wait for the cell, and this one did nothing; retry later"),

@@ -105,8 +105,8 @@ impl<S> LocalShard<S> {
     /// this shard waits for the caller, so two shards could otherwise wait for each other.
     ///
     /// # Errors
-    /// Those of [`ShardRouter::call`]. It also returns [`Unavailable`](ErrorKind::Unavailable) if it
-    /// stops waiting. No handler has started then.
+    /// Those of [`ShardRouter::call`]. It also returns [`Unavailable`](ErrorKind::Unavailable) if
+    /// it stops waiting. No handler has started then.
     ///
     /// # Cancel safety
     /// If the future is dropped, a handler may have started.

@@ -1,4 +1,5 @@
-//! Workload for alarms: nodes restart all the time, while their clients move the due times of cells.
+//! Workload for alarms: nodes restart all the time, while their clients move the due times of
+//! cells.
 //!
 //! After each write, each stored cell with a due time must have a hint. In the end, a cluster with
 //! another number of shards must handle all due cells, and leave no hint.
