@@ -16,7 +16,7 @@
 
 use std::{path::Path, time::Duration};
 
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use leasehold::{
     Bytes, Change, Store,
     coordination::{Locks, Node},
@@ -69,7 +69,7 @@ fn main() {
         all_goals_met &= clients.swap();
     }
     if is_selected("lock") {
-        all_goals_met &= clients.lock(&etcd);
+        all_goals_met &= clients.lock(&etcd) & clients.lock_of_one_process(&etcd);
     }
     print_summary(all_goals_met);
 }
@@ -173,6 +173,26 @@ impl Clients {
             [OperationKind::Get, OperationKind::Put].map(|kind| metrics.snapshot().requests(kind));
         println!("  requests of leasehold in all rounds: {gets} gets, {puts} puts");
         is_met
+    }
+
+    /// With etcd, each task needs its own session.
+    fn lock_of_one_process(&self, members: &[EtcdServer]) -> bool {
+        const TASKS: usize = 32;
+        let sessions =
+            self.runtime.block_on(join_all((0..TASKS / CLIENTS).map(|_| connect_to_leader(members))));
+        let locks = Locks::connect(self.stores[0].clone(), Node::new("service").unwrap());
+        let locks = [self.runtime.block_on(locks.into_future()).unwrap()];
+        let leasehold =
+            async |locks: Locks, _| locks.exclusive("own").await.unwrap().release().await.unwrap();
+        let etcd = async |mut etcd: EtcdClient, _| {
+            let key = etcd.lock("own").await.unwrap();
+            etcd.unlock(key).await.unwrap();
+        };
+        Comparison::new("acquire and release a lock in one process", 384, TASKS)
+            .contender("leasehold", on_tasks(&self.runtime, &locks, leasehold))
+            .contender("etcd", on_tasks(&self.runtime, &sessions.concat(), etcd))
+            .goal("etcd", Metric::Rate, 2.0)
+            .run()
     }
 }
 

@@ -13,7 +13,7 @@ use std::{cell::RefCell, path::Path};
 
 use futures_util::future::{join_all, try_join_all};
 use leasehold::{
-    Bytes, Change, Store,
+    Bytes, Change, Key, Store,
     coordination::{Counter, Locks, Node},
     fs::Fs,
     layers::{Metrics, OperationKind},
@@ -21,12 +21,15 @@ use leasehold::{
 use leasehold_benches::{
     Comparison, Metric, directory_from_env,
     etcd::{EtcdClient, EtcdServer},
-    runtime,
+    on_tasks, runtime,
 };
 use tokio::runtime::Runtime;
 
 /// The number of concurrent clients of a contended key.
 const CLIENTS: usize = 8;
+
+/// The number of tasks that share a client. With etcd, each needs its own session.
+const TASKS: usize = 32;
 
 /// The clients of etcd, or `None` if it is not installed.
 type EtcdClients = RefCell<Option<Vec<EtcdClient>>>;
@@ -37,7 +40,7 @@ fn main() {
     let directory = tempfile::Builder::new().prefix("leasehold-bench-").tempdir_in(parent).unwrap();
     let etcd = EtcdServer::start(&directory.path().join("etcd")).unwrap();
     let etcd_clients = etcd.as_ref().map(|etcd| {
-        runtime.block_on(async { try_join_all((0..CLIENTS).map(|_| etcd.connect())).await.unwrap() })
+        runtime.block_on(async { try_join_all((0..TASKS).map(|_| etcd.connect())).await.unwrap() })
     });
     if etcd_clients.is_none() {
         println!("etcd is not installed; only Leasehold is measured");
@@ -50,7 +53,9 @@ fn main() {
     free_lock(&runtime, &locks[0], &etcd_clients);
     print_requests(&runtime, &locks[0], &metrics);
     contended_lock(&runtime, &locks, &etcd_clients);
+    contended_lock(&runtime, &vec![locks[0].clone(); TASKS], &etcd_clients);
     contended_counter(&runtime, &store, &etcd_clients);
+    increments(&runtime, &store);
 }
 
 fn open(runtime: &Runtime, path: &Path) -> Store {
@@ -101,9 +106,9 @@ fn print_requests(runtime: &Runtime, locks: &Locks, metrics: &Metrics) {
 /// Compares acquiring and releasing a lock for which several clients wait.
 fn contended_lock(runtime: &Runtime, locks: &[Locks], etcd_clients: &EtcdClients) {
     let leasehold = |fair: bool| {
-        move |operations: usize, _: usize| {
+        move |operations: usize, tasks: usize| {
             let tasks = locks.iter().map(|locks| async move {
-                for _ in 0..operations / CLIENTS {
+                for _ in 0..operations / tasks {
                     let mut request = locks.exclusive("contended");
                     if fair {
                         request = request.fair();
@@ -114,22 +119,22 @@ fn contended_lock(runtime: &Runtime, locks: &[Locks], etcd_clients: &EtcdClients
             runtime.block_on(join_all(tasks));
         }
     };
-    let etcd = |operations: usize, _: usize| {
+    let etcd = |operations: usize, tasks: usize| {
         let mut clients = etcd_clients.borrow_mut();
-        let tasks = clients.as_mut().unwrap().iter_mut().map(|client| async move {
-            for _ in 0..operations / CLIENTS {
+        let tasks = clients.as_mut().unwrap()[..tasks].iter_mut().map(|client| async move {
+            for _ in 0..operations / tasks {
                 let key = client.lock("contended").await.unwrap();
                 client.unlock(key).await.unwrap();
             }
         });
         runtime.block_on(join_all(tasks));
     };
-    let comparison = Comparison::new("acquire and release a contended lock", 400, CLIENTS)
+    let comparison = Comparison::new("acquire and release a contended lock", 384, locks.len())
         .contender("leasehold, fair", leasehold(true))
         .contender("leasehold", leasehold(false));
     let has_etcd = etcd_clients.borrow().is_some();
     let comparison = if has_etcd { comparison.goal("etcd", Metric::CpuTime, 2.0) } else { comparison };
-    run_with_etcd(comparison, etcd_clients, etcd, 6.0);
+    run_with_etcd(comparison, etcd_clients, etcd, if locks.len() == CLIENTS { 6.0 } else { 2.0 });
 }
 
 /// Compares incrementing a number that several clients change.
@@ -158,7 +163,7 @@ fn contended_counter(runtime: &Runtime, store: &Store, etcd_clients: &EtcdClient
     };
     let etcd = |operations: usize, _: usize| {
         let mut clients = etcd_clients.borrow_mut();
-        let tasks = clients.as_mut().unwrap().iter_mut().map(|client| async move {
+        let tasks = clients.as_mut().unwrap()[..CLIENTS].iter_mut().map(|client| async move {
             for _ in 0..operations / CLIENTS {
                 client.increment("contended").await.unwrap();
             }
@@ -169,6 +174,18 @@ fn contended_counter(runtime: &Runtime, store: &Store, etcd_clients: &EtcdClient
         .contender("leasehold, Store::update", update)
         .contender("leasehold, Counter", counter);
     run_with_etcd(comparison, etcd_clients, etcd, 1.0);
+}
+
+/// Compares the increments of one key with those of the adapter, which share no writes.
+fn increments(runtime: &Runtime, store: &Store) {
+    let stores = [(store.clone(), Key::new("visits").unwrap())];
+    let shared = async |(store, key): (Store, Key), _| _ = store.increment(key, 1).await.unwrap();
+    let alone = async |(store, key): (Store, Key), _| _ = store.adapter().increment(&key, 1).await.unwrap();
+    Comparison::new("increment one key", 1_280, 64)
+        .contender("leasehold", on_tasks(runtime, &stores, shared))
+        .contender("a write for each", on_tasks(runtime, &stores, alone))
+        .goal("a write for each", Metric::Rate, 8.0)
+        .run();
 }
 
 /// Runs the comparison, with etcd if it is installed.

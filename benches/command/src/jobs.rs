@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use leasehold_bench_comparison::{Comparison, Metric};
+use leasehold_bench_comparison::{Comparison, Metric, cpu_time};
 
 use crate::{
     programs::{Server, expect_success, leasehold, rclone, write_files},
@@ -39,7 +39,7 @@ pub(crate) fn compare_imports(directory: &Path) -> bool {
         let replica = format!(
             "psql '{url}' -c 'CREATE TABLE NEW (k text PRIMARY KEY, v bytea)' -c '\\copy NEW FROM files.csv csv'"
         );
-        stores.push(("PostgreSQL", format!("{url}?table=NEW"), "COPY", replica, 4.0));
+        stores.push(("PostgreSQL", format!("{url}?table=NEW"), "COPY", replica, 2.0));
     }
     let rounds = Cell::new(0);
     let renamed = |text: &str| {
@@ -57,6 +57,13 @@ pub(crate) fn compare_imports(directory: &Path) -> bool {
             .goal(peer, Metric::Rate, 1.0 / goal)
             .run()
     };
+    let repeat = |(name, url, ..): &(&str, String, &str, String, f64)| {
+        let (url, arguments) = (renamed(url), [&["init"][..], &["import", "files"], &["import", "files"]]);
+        let [_, first, second] =
+            arguments.map(|it| cpu_time(|| expect_success(leasehold(&url).args(it).current_dir(directory))));
+        println!("a second import into {name}: {:.2} of the CPU time", second.div_duration_f64(first));
+    };
+    stores[1..].iter().for_each(repeat);
     stores.iter().map(compare).fold(true, |all, is_met| all & is_met)
 }
 
